@@ -238,6 +238,7 @@ spec:
                   - BackupsOverdue
                   - BackupsUnscheduled
                   - LossDetected
+                  - BreakerTripped
                   - AppDeletionScheduled
                   - AppDeletionReminder
                   - AppDeletionCancelled
@@ -325,6 +326,7 @@ spec:
                       - BackupsOverdue
                       - BackupsUnscheduled
                       - LossDetected
+                      - BreakerTripped
                       - AppDeletionScheduled
                       - AppDeletionReminder
                       - AppDeletionCancelled
@@ -375,7 +377,7 @@ spec:
                 key)
               rule: has(self.email) || has(self.secretRef)
             - message: events contains an event for a different audience
-              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))"
+              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected', 'BreakerTripped'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))"
           status:
             description: The delivery status of a Notifier.
             nullable: true

@@ -551,12 +551,6 @@ spec:
                         nullable: true
                         type: array
                         x-kubernetes-list-type: set
-                      listBursts:
-                        description: |-
-                          Like `timeline`, but only for the entries that delete or change something. It also fills
-                          `status.undo.bursts`. Requires `dryRun`. Defaults to false.
-                        nullable: true
-                        type: boolean
                       removeAdded:
                         description: |-
                           Deletes the objects that these events have added, after a safety backup. It never deletes
@@ -752,8 +746,6 @@ spec:
               rule: "!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
             - message: volume is immutable; create a new Restore
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
-            - message: "source.recycleBin.listBursts requires dryRun: true"
-              rule: "!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun"
             - message: "source.recycleBin.timeline requires dryRun: true"
               rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
           status:
@@ -1199,10 +1191,12 @@ spec:
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                       required:
@@ -1241,10 +1235,12 @@ spec:
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                         warning:
@@ -1292,18 +1288,18 @@ spec:
                                 nullable: true
                                 type: string
                               outcome:
-                                description: >-
-                                  The outcome. An object that is `New` is removed, and one with `Run` is
-                                  restarted.
+                                description: The outcome.
                                 enum:
                                 - Refuse
                                 - Create
                                 - Revert
                                 - Run
+                                - Restart
                                 - Skip
                                 - Missing
                                 - Changed
                                 - New
+                                - Remove
                                 - Unchanged
                                 type: string
                             required:
@@ -1697,96 +1693,6 @@ spec:
                   `source.store`.
                 nullable: true
                 properties:
-                  bursts:
-                    description: >-
-                      For `listBursts`, the five newest entries with deletions and the five largest
-                      others, oldest first.
-                    items:
-                      description: The summary of an entry of the timeline.
-                      properties:
-                        command:
-                          description: The command that reverses the burst.
-                          type: string
-                        endTime:
-                          description: The time of the last one.
-                          format: date-time
-                          type: string
-                        kinds:
-                          additionalProperties:
-                            format: int64
-                            type: integer
-                          description: The number of deletions or changes by kind.
-                          type: object
-                        ongoing:
-                          description: True if more may follow.
-                          type: boolean
-                        siteCount:
-                          description: The number of Sites.
-                          format: int64
-                          type: integer
-                        sites:
-                          description: The names of the first 1000 Sites.
-                          items:
-                            type: string
-                          type: array
-                        startTime:
-                          description: The time of the first one.
-                          format: date-time
-                          type: string
-                      required:
-                      - command
-                      - endTime
-                      - kinds
-                      - ongoing
-                      - siteCount
-                      - sites
-                      - startTime
-                      type: object
-                    type: array
-                  changeBursts:
-                    description: The same for the entries with changes and no deletion.
-                    items:
-                      description: The summary of an entry of the timeline.
-                      properties:
-                        command:
-                          description: The command that reverses the burst.
-                          type: string
-                        endTime:
-                          description: The time of the last one.
-                          format: date-time
-                          type: string
-                        kinds:
-                          additionalProperties:
-                            format: int64
-                            type: integer
-                          description: The number of deletions or changes by kind.
-                          type: object
-                        ongoing:
-                          description: True if more may follow.
-                          type: boolean
-                        siteCount:
-                          description: The number of Sites.
-                          format: int64
-                          type: integer
-                        sites:
-                          description: The names of the first 1000 Sites.
-                          items:
-                            type: string
-                          type: array
-                        startTime:
-                          description: The time of the first one.
-                          format: date-time
-                          type: string
-                      required:
-                      - command
-                      - endTime
-                      - kinds
-                      - ongoing
-                      - siteCount
-                      - sites
-                      - startTime
-                      type: object
-                    type: array
                   confirm:
                     description: For a plan of entries, the value for `source.recycleBin.confirm`.
                     nullable: true
@@ -1811,18 +1717,18 @@ spec:
                             type: string
                           type: array
                         outcome:
-                          description: >-
-                            What the undo would do. It removes an object that is `New`, and restarts one
-                            with `Run`.
+                          description: What the undo would do.
                           enum:
                           - Refuse
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                         warning:
@@ -1835,7 +1741,7 @@ spec:
                       type: object
                     type: array
                   omitted:
-                    description: The number of objects or bursts that are not listed.
+                    description: The number of objects that are not listed.
                     format: int64
                     type: integer
                   sites:
@@ -1894,30 +1800,6 @@ spec:
                           - hasFiles
                           - name
                           - time
-                          type: object
-                        type: array
-                      down:
-                        description: The first 500 Sites that are down.
-                        items:
-                          description: A Site that is down.
-                          properties:
-                            advice:
-                              description: The next step.
-                              nullable: true
-                              type: string
-                            lastEntry:
-                              description: The ID of its last entry that is not undone, apart from Reprieve's own.
-                              nullable: true
-                              type: string
-                            message:
-                              description: The cause of its verdict.
-                              type: string
-                            site:
-                              description: The name of the Site.
-                              type: string
-                          required:
-                          - message
-                          - site
                           type: object
                         type: array
                       downCount:
@@ -2159,7 +2041,6 @@ spec:
                         type: string
                     required:
                     - backups
-                    - down
                     - downCount
                     - entries
                     - gaps

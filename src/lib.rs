@@ -6,11 +6,11 @@
 //! - [`api`] defines the custom resources.
 //! - `sandbox` starts a local test cluster. It requires the feature `sandbox`.
 //!
-//! The other modules are public only for the binaries and the tests, and can change in any release.
+//! The other modules are public only for the binaries and the tests. Any Rust type can change in a release.
 //! Each module may import only those above it in this list, which `tests/structure.rs` enforces:
 //!
 //! 1. `kinds`: the custom resources, without I/O.
-//! 2. `guard`: the admission policies and RBAC rules, as data. `api`: the released form of `kinds`.
+//! 2. `guard`: the admission policies and RBAC rules, as data. `api`: the public name of `kinds`.
 //! 3. `cluster`: the Kubernetes client and the controller runtime.
 //! 4. `hold`: stopping workloads and retaining volumes. `hooks`: the Jobs that run around a backup,
 //!    restore or drill.

@@ -82,6 +82,25 @@ async fn the_records_of_the_ledger_keep_their_meaning() {
 }
 
 /// The operator replaces either state with an empty one if it cannot read it, which would lift a freeze.
+/// A reader that ignores a removed field must not find an order to write in what is left.
+#[test]
+fn a_restore_with_removed_fields_stays_a_dry_run() {
+    let time = "2027-01-01T00:00:00Z";
+    let down = serde_json::json!([{"site": "acme", "message": "no Pod is ready"}]);
+    let stored = serde_json::json!({
+        "metadata": {"name": "listing"},
+        "spec": {"dryRun": true, "source": {"recycleBin": {"sinceTime": time, "listBursts": true}}},
+        "status": {"undo": {
+            "sites": 0, "omitted": 0, "bursts": [{"startTime": time}], "changeBursts": [],
+            "timeline": {"entries": [], "omitted": 0, "downCount": 1, "down": down, "gaps": [], "backups": []},
+        }},
+    });
+
+    let restore: reprieve::api::Restore = serde_json::from_value(stored).unwrap();
+    assert!(restore.spec.dry_run);
+    assert_eq!(restore.status.unwrap().undo.unwrap().timeline.unwrap().down_count, 1);
+}
+
 #[test]
 fn the_state_in_the_cluster_is_read_whole() {
     let breaker: BreakerState = serde_json::from_value(read("breaker.json")).unwrap();

@@ -386,7 +386,7 @@ fn imports_follow_the_module_order() {
             }
         }
     }
-    // The operator must see every field of an object, and the released types lack some.
+    // A type has one name inside the crate.
     let mut users = graph();
     users.retain(|module, all| module[0] != "api" && all.iter().any(|it| it[0] == "api"));
     assert_eq!(users, Graph::new());

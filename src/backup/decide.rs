@@ -306,8 +306,8 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     let verified = EventRecord::normal(Reason::Verified, message);
     let loss = result.loss.as_ref().zip(facts.site.as_ref()).map(|(held, site)| {
         let message = site.describe_held(held);
-        set(&mut status, ConditionType::LossDetected, true, held.reason().into(), &message, now);
-        EventRecord::warning(held.reason().into(), message)
+        set(&mut status, ConditionType::LossDetected, true, held.reason(), &message, now);
+        EventRecord::warning(held.reason(), message)
     });
     let saved_files = facts.site.as_ref().and_then(|site| saved_files(&site.spec, &status));
     let saved_objects = result

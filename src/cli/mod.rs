@@ -28,3 +28,4 @@ pub mod terminal;
 pub(crate) mod text;
 pub(crate) mod times;
 pub mod verify_erasure;
+pub(crate) mod version;

@@ -23,10 +23,8 @@ const RBAC_RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_MESSAGE_CHARS: usize = 600;
 
 /// Prefix of the status message of a hook whose Job the API server refuses to resume. The prefix is
-/// the only record of the refusal, so [`is_refusal`] must also accept every released wording.
+/// the only record of the refusal.
 const SUSPENDED: &str = "the Job could not be resumed and stays suspended";
-/// The prefix that version 0.1.0 wrote. A hook may still be running during an upgrade.
-const SUSPENDED_V0_1: &str = "its Job may not be let run, and stays suspended";
 
 /// The hooks of one backup or restore of a Site.
 #[derive(Clone, Copy)]
@@ -106,7 +104,7 @@ pub async fn step(run: &Run<'_>, records: &[HookStatus], now: Time) -> Result<Pr
     let (hook, record) = match turn(run.hooks, records) {
         Turn::Done => return Ok(Progress::Done),
         Turn::Stopped(record) => {
-            return Ok(Progress::Failed(record.state.reason().into(), describe_hook(record)));
+            return Ok(Progress::Failed(record.state.reason(), describe_hook(record)));
         }
         Turn::Current(hook, record) => (hook, record),
     };
@@ -128,7 +126,7 @@ pub async fn step(run: &Run<'_>, records: &[HookStatus], now: Time) -> Result<Pr
 /// Returns whether the status records that the API server refused to resume the Job.
 fn is_refusal(record: &HookStatus) -> bool {
     let message = record.message.as_deref().unwrap_or_default();
-    [SUSPENDED, SUSPENDED_V0_1].iter().any(|prefix| message.starts_with(prefix))
+    message.starts_with(SUSPENDED)
 }
 
 struct HookRunner<'a> {
@@ -305,8 +303,8 @@ impl HookRunner<'_> {
         let suffix = if continues { "; continuing because onError is Continue" } else { "" };
         let event = format!("{}{suffix}", describe_hook(&record));
         let event = match state.is_error() {
-            true => EventRecord::warning(state.reason().into(), event),
-            false => EventRecord::normal(state.reason().into(), event),
+            true => EventRecord::warning(state.reason(), event),
+            false => EventRecord::normal(state.reason(), event),
         };
         Progress::Record(record, Some(event))
     }
@@ -427,7 +425,6 @@ mod tests {
             is_refusal(&serde_json::from_value(record).unwrap())
         };
         assert!(is_refusal(Some(&format!("{SUSPENDED}: denied"))));
-        assert!(is_refusal(Some("its Job may not be let run, and stays suspended: denied")));
         assert!(!is_refusal(Some("container main of Pod p is waiting: ImagePullBackOff")));
         assert!(!is_refusal(None));
     }

@@ -9,7 +9,7 @@ use super::data::BackupData;
 use super::hook::HookStatus;
 use super::names;
 use super::nullable;
-use super::reason::released::Reason;
+use super::reason::Reason;
 use super::restore::command::{Command, PLUGIN};
 use super::snapshots::SnapshotStatus;
 use super::time::Time;

@@ -17,7 +17,7 @@ pub enum ConditionStatus {
     Unknown,
 }
 
-macro_rules! type_enum {
+macro_rules! condition_types {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// The condition types that Reprieve's kinds report.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,23 +28,6 @@ macro_rules! type_enum {
             /// Returns the name of the type as it appears in `status.conditions`.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)+ }
-            }
-        }
-    };
-}
-
-/// Defines the types twice: all of them, and only the released ones, which programs match exhaustively.
-macro_rules! condition_types {
-    ($($(#[doc = $doc:literal])+ $name:ident,)+ @added $($added:tt)*) => {
-        type_enum! { $($(#[doc = $doc])+ $name,)+ $($added)* }
-
-        pub mod released {
-            type_enum! { $($(#[doc = $doc])+ $name,)+ }
-
-            impl From<ConditionType> for crate::kinds::condition::ConditionType {
-                fn from(type_: ConditionType) -> Self {
-                    match type_ { $(ConditionType::$name => Self::$name,)+ }
-                }
             }
         }
     };
@@ -101,9 +84,6 @@ condition_types! {
     DataStored,
     /// No Pod of the held entities is running. This condition is informational and blocks nothing.
     Quarantined,
-
-    // Every new type belongs below this line.
-    @added
     /// The PVCs of each Pod were saved at one instant. This condition is informational, and is present
     /// only while it is `False`.
     VolumesConsistent,

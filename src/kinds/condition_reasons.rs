@@ -4,7 +4,7 @@
 use super::condition::ConditionType;
 use super::reason::Reason;
 
-macro_rules! table {
+macro_rules! conditions {
     ($($kind:literal { $($type_:ident: $($reason:ident)+;)+ })+) => {
         /// The conditions of a kind, each with its reasons.
         pub type KindConditions = (&'static str, &'static [(ConditionType, &'static [Reason])]);
@@ -23,27 +23,11 @@ macro_rules! table {
     };
 }
 
-/// The reasons and conditions in brackets were added after 66691e3, so the released table lacks them.
-macro_rules! conditions {
-    ($($kind:literal {
-        $($type_:ident: $($reason:ident)+ $([$($added:ident)+])?;)+ $([$($new:tt)+])?
-    })+) => {
-        table! { $($kind { $($type_: $($reason)+ $($($added)+)?;)+ $($($new)+)? })+ }
-
-        pub mod released {
-            use crate::kinds::condition::released::ConditionType;
-            use crate::kinds::reason::released::Reason;
-
-            table! { $($kind { $($type_: $($reason)+;)+ })+ }
-        }
-    };
-}
-
 conditions! {
     "Site" {
         Ready: Ready OwnerGone DiskMissing Progressing DuplicateId PolicyNotFound AccountChanged
             NamespaceNotAdoptable NamespaceTerminating NamespaceLost AwaitingRestore StoreUnavailable
-            PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped [ClaimTerminating];
+            PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped ClaimTerminating;
         BackupScheduled: Scheduled Suspended InvalidSchedule EntityNotActive ClocksDisagree BackupFailed;
         BackupCurrent: BackupCurrent BackupOverdue NoSchedule;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
@@ -52,19 +36,22 @@ conditions! {
         ContactsValid: ContactsValid InvalidContact;
         Reconciling: Progressing StoreUnavailable;
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
-            NamespaceLost [ClaimTerminating];
-        [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
-            DeletionScheduled: Scheduled ScheduledRequestLost; Protected: VolumeNotRetained JournalStalled;
-            Retiring: NamespacesDeleted RetirementDue; Reconciled: ReconcileFailed;]
+            NamespaceLost ClaimTerminating;
+        VolumesInBin: VolumeInBin;
+        LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
+        DeletionScheduled: Scheduled ScheduledRequestLost;
+        Protected: VolumeNotRetained JournalStalled;
+        Retiring: NamespacesDeleted RetirementDue;
+        Reconciled: ReconcileFailed;
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned
             FieldContested AccountMissing DuplicateId NoSite NamespaceTerminating NamespaceLost
-            AwaitingRestore PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped [VolumeInBin];
+            AwaitingRestore PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped VolumeInBin;
         Reconciling: Progressing ObjectsNotReady;
         Stalled: InvalidManifest ApplyFailed Forbidden NotOwned FieldContested AccountMissing DuplicateId
-            NoSite NamespaceTerminating NamespaceLost [VolumeInBin];
-        [Reconciled: ReconcileFailed;]
+            NoSite NamespaceTerminating NamespaceLost VolumeInBin;
+        Reconciled: ReconcileFailed;
     }
     "DeletionRequest" {
         ScopeValid: ScopeValid EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
@@ -72,7 +59,7 @@ conditions! {
             InvalidNamespace;
         WithinBlastRadius: WithinLimits BlastRadiusExceeded OverrideRequired OverrideNotNeeded
             RetentionOutOfBounds RollingLimitReached LedgerUnavailable PolicyNotFound;
-        GuardInPlace: GuardInPlace GuardMissing GuardChanged [Frozen GuardInWarnMode];
+        GuardInPlace: GuardInPlace GuardMissing GuardChanged Frozen GuardInWarnMode;
         Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
             BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue
@@ -91,12 +78,13 @@ conditions! {
             InOtherRequest EntityNotActive SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded
             OverrideRequired OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged
             InvalidNamespace;
-        [Reconciled: ReconcileFailed;]
+        Reconciled: ReconcileFailed;
     }
     "DeletionPolicy" {
         Ready: Ready NotConfigured InvalidMatcher;
-        [Tripped: Armed BreakerPaused TooManySitesHit Frozen; FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;
-            Reconciled: ReconcileFailed;]
+        Tripped: Armed BreakerPaused TooManySitesHit Frozen;
+        FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;
+        Reconciled: ReconcileFailed;
     }
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
@@ -116,31 +104,33 @@ conditions! {
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
             ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing DataUnsupported DataIncomplete
             DataDamaged;
-        [VolumesConsistent: SavedSeparately; Queued: CopyingData SnapshotLimitReached; Reconciled: ReconcileFailed;]
+        VolumesConsistent: SavedSeparately;
+        Queued: CopyingData SnapshotLimitReached;
+        Reconciled: ReconcileFailed;
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
-            BackingUp DryRun DryRunFailed [VolumeRestored];
+            BackingUp DryRun DryRunFailed VolumeRestored;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp [VolumeRestored];
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
             ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
-        [Reconciled: ReconcileFailed;]
+        Reconciled: ReconcileFailed;
     }
     "RestoreDrill" {
         Ready: Ready Scheduled Suspended Progressing OtherDrillRuns InvalidSchedule;
         Drilled: NotDrilled Drilled DrillFailed DrillTimeout DrillStopped Conflict NothingToRestore
             BackupNotFound BackupNotVerified ArchiveInvalid;
         Stalled: InvalidSchedule;
-        [Reconciled: ReconcileFailed;]
+        Reconciled: ReconcileFailed;
     }
     "Notifier" {
         Ready: Ready Suspended InvalidNotifier InvalidTemplate InvalidSecret DeliveryFailed;

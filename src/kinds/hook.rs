@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::reason::released::Reason;
+use super::reason::Reason;
 use super::references::ObjectRef;
 use super::restore::report::VerifiedSite;
 use super::time::Time;

@@ -2,10 +2,6 @@
 //!
 //! Every name that users read or write is defined here. This module does no I/O and makes no
 //! decisions, so it must not use a client, a runtime or a clock.
-//!
-//! Other programs use these types through [`crate::api`], which keeps their released form. Released
-//! programs must also read every stored object, so an enum in a CRD never gains a value. Add an optional
-//! field instead.
 
 #![deny(missing_docs)]
 
@@ -97,10 +93,10 @@ pub use restore::report::{
     VerifiedSite,
 };
 pub use restore::timeline::{
-    Outage, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
+    Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
     TimelineScope, Undone,
 };
-pub use restore::undo::{Burst, ObjectGroup, UndoReport, UndoSource};
+pub use restore::undo::{ObjectGroup, UndoReport, UndoSource};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,
@@ -114,10 +110,3 @@ pub use site::{
 pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
 pub use time::Time;
 pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};
-
-/// The reasons and conditions of release 66691e3, which [`crate::api`] exports.
-pub mod released {
-    pub use super::condition::released::ConditionType;
-    pub use super::condition_reasons::released::{CONDITIONS, KindConditions, condition_reasons};
-    pub use super::reason::released::Reason;
-}

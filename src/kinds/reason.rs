@@ -1,7 +1,7 @@
 //! The CamelCase reasons used in conditions, events and metric labels. Each has a meaning and an
 //! optional fix, from which `docs/reference/reasons.md` is generated.
 
-macro_rules! reason_enum {
+macro_rules! reasons {
     ($($(#[doc = $doc:literal])+ $name:ident: $remedy:expr,)+) => {
         /// A machine-readable reason for a condition, event or failure.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,23 +31,6 @@ macro_rules! reason_enum {
         impl std::fmt::Display for Reason {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str(self.as_str())
-            }
-        }
-    };
-}
-
-/// Defines the reasons twice: all of them, and only the released ones, which programs match exhaustively.
-macro_rules! reasons {
-    ($($(#[doc = $doc:literal])+ $name:ident: $remedy:expr,)+ @added $($added:tt)*) => {
-        reason_enum! { $($(#[doc = $doc])+ $name: $remedy,)+ $($added)* }
-
-        pub mod released {
-            reason_enum! { $($(#[doc = $doc])+ $name: $remedy,)+ }
-
-            impl From<Reason> for crate::kinds::reason::Reason {
-                fn from(reason: Reason) -> Self {
-                    match reason { $(Reason::$name => Self::$name,)+ }
-                }
             }
         }
     };
@@ -893,8 +876,6 @@ reasons! {
          docs/runbooks/drills.md."
     ),
 
-    // Every new reason belongs below this line.
-    @added
     /// A PVC is being deleted. Its volume is retained, but its Pods cannot start again.
     ClaimTerminating: Some(
         "To keep the data, run the command in the message, which recreates the PVC with the same \

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::draft::{check_plan, digest};
+use super::draft::digest;
 use super::output::{print, say};
 use super::session::{Session, with_operation};
 use super::status::message;
@@ -89,7 +89,6 @@ async fn add_approval(
             args.name
         );
     }
-    check_plan(&request)?;
     let live = digest(&request);
     let Some(digest) = live else { bail!("{} has no plan yet: {}", args.name, message(&request)) };
     if let Some(reviewed) = &args.digest {

@@ -19,7 +19,7 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
     let checked = match facts.sites.is_empty() {
         true => Ok(FleetHealth::default()),
-        false => super::health::check(session, None).await?.map(|it| it.health),
+        false => super::health::check(session, None).await?,
     };
 
     let mut findings = findings(&facts, &session.reader);

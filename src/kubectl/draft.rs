@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::runtime::conditions::is_deleted;
 use kube::runtime::wait::await_condition;
 use serde_json::json;
@@ -47,37 +47,10 @@ pub fn digest(request: &DeletionRequest) -> Option<String> {
     request.status.as_ref()?.plan.as_ref()?.digest.clone()
 }
 
-/// Fails if the plan lacks the request's action or date, because an older operator has ignored them.
-pub fn check_plan(request: &DeletionRequest) -> Result<()> {
-    let head = request.status.as_ref().and_then(|status| status.plan.as_ref()?.head.as_ref());
-    let wanted = (request.spec.action(), request.spec.not_before_time);
-    if head.is_some_and(|it| (it.action.unwrap_or_default(), it.not_before_time) != wanted) {
-        bail!(
-            "the operator is older than its CRDs, and has planned an immediate deletion. Upgrade Reprieve"
-        );
-    }
-    Ok(())
-}
-
 impl<'a> Draft<'a> {
-    /// Creates the draft. `confirmed` is true if the user has agreed in advance with `--yes`.
-    pub async fn create(
-        session: &'a Session,
-        request: &DeletionRequest,
-        confirmed: bool,
-    ) -> Result<Self> {
-        let operation = "create a DeletionRequest";
-        // An older CRD drops unknown fields, which would turn the draft into a real request.
-        let params = PostParams { dry_run: true, field_manager: Some(MANAGER.to_owned()) };
-        let stored = with_operation(
-            session.all::<DeletionRequest>().create(&params, request).await,
-            operation,
-        )?;
-        if let Some(warning) = check_fields(request, &stored, confirmed)? {
-            eprintln!("warning: {warning}");
-        }
+    pub async fn create(session: &'a Session, request: &DeletionRequest) -> Result<Self> {
         let interrupt = Interrupt::catch();
-        let created = session.create(request, operation).await?;
+        let created = session.create(request, "create a DeletionRequest").await?;
         let (name, uid) = (created.name_any(), created.uid().unwrap_or_default());
         Ok(Self { session, name, uid, interrupt })
     }
@@ -101,7 +74,6 @@ impl<'a> Draft<'a> {
                 PLAN_TIMEOUT.as_secs()
             );
         }
-        check_plan(&live)?;
         Ok(live)
     }
 
@@ -174,12 +146,12 @@ impl<'a> Draft<'a> {
         error.context(outcome.trim_end_matches('.').to_owned())
     }
 
-    /// Returns the request if it has progressed, and so must be kept.
+    /// Returns the request if somebody has confirmed it, so that it must be kept.
     async fn delete_draft(&self) -> Result<Option<DeletionRequest>> {
         let requests = self.session.all::<DeletionRequest>();
         for _ in 0..MAX_ATTEMPTS {
             let Some(live) = self.live().await? else { return Ok(None) };
-            if has_progressed(&live) {
+            if !live.spec.draft {
                 return Ok(Some(live));
             }
             let unchanged =
@@ -192,51 +164,6 @@ impl<'a> Draft<'a> {
         }
         bail!("failed to delete the draft because of repeated update conflicts")
     }
-}
-
-/// Compares a request with what the API server would store. Returns a warning if the command can
-/// continue without a field.
-fn check_fields(
-    sent: &DeletionRequest,
-    stored: &DeletionRequest,
-    confirmed: bool,
-) -> Result<Option<String>> {
-    let outdated = |field: &str| {
-        format!(
-            "the DeletionRequest CRD in this cluster is older than the plugin and has no {field}"
-        )
-    };
-    if stored.spec.tenant_message != sent.spec.tenant_message {
-        bail!("{}. Upgrade Reprieve, or omit --tenant-message", outdated("spec.tenantMessage"));
-    }
-    // Without its action, a release would become a deletion.
-    let terms = |it: &DeletionRequest| {
-        (it.spec.action, it.spec.namespaces.clone(), it.spec.not_before_time)
-    };
-    if terms(stored) != terms(sent) {
-        bail!(
-            "{}. Nothing was created. Upgrade Reprieve",
-            outdated("spec.action or spec.notBeforeTime")
-        );
-    }
-    match (stored.spec.draft, confirmed) {
-        (true, _) => Ok(None),
-        (false, true) => Ok(Some(format!(
-            "{}. The request is submitted for approval before its plan is shown",
-            outdated("spec.draft")
-        ))),
-        (false, false) => bail!(
-            "{}, so the plan could be approved before you confirm it. Nothing was created. Upgrade Reprieve and its CRDs",
-            outdated("spec.draft")
-        ),
-    }
-}
-
-/// The status is checked too, because an older operator ignores `spec.draft`.
-fn has_progressed(request: &DeletionRequest) -> bool {
-    let state = state(request);
-    let approved = request.status.as_ref().is_some_and(|status| !status.approvals.is_empty());
-    !request.spec.draft || approved || state.holds() || state == RequestState::Completed
 }
 
 fn describe_kept(request: &DeletionRequest) -> String {
@@ -267,34 +194,10 @@ mod tests {
     }
 
     #[test]
-    fn deletes_only_drafts_that_have_not_progressed() {
-        for state in ["Planning", "AwaitingApproval", "Refused", "Expired", "Cancelled"] {
-            assert!(!has_progressed(&request(true, json!({"state": state}))), "{state}");
-            assert!(has_progressed(&request(false, json!({"state": state}))), "{state}");
-        }
-        for state in ["Held", "Purging", "Completed"] {
-            assert!(has_progressed(&request(true, json!({"state": state}))), "{state}");
-        }
-        let approval = json!({"user": "bob", "digest": "d", "time": "2026-12-21T09:00:00Z"});
-        let status = json!({"state": "AwaitingApproval", "approvals": [approval]});
-        assert!(has_progressed(&request(true, status)));
-    }
-
-    #[test]
     fn reports_the_state_of_a_kept_request() {
         let held = describe_kept(&request(false, json!({"state": "Held"})));
         assert!(held.contains("Held") && held.contains("kubectl reprieve cancel one"), "{held}");
         let purged = describe_kept(&request(false, json!({"state": "Completed"})));
         assert!(purged.contains("Completed") && !purged.contains("cancel"), "{purged}");
-    }
-
-    #[test]
-    fn reports_fields_that_an_old_crd_drops() {
-        let (mut sent, dropped) = (request(true, Value::Null), request(false, Value::Null));
-        assert_eq!(check_fields(&sent, &sent, false).unwrap(), None);
-        assert!(check_fields(&sent, &dropped, false).is_err());
-        assert!(check_fields(&sent, &dropped, true).unwrap().is_some());
-        sent.spec.tenant_message = Some("Your contract has ended.".to_owned());
-        assert!(check_fields(&sent, &dropped, true).is_err());
     }
 }

@@ -163,8 +163,7 @@ pub async fn run_within(
     mut spec: Value,
     checks: Option<u32>,
 ) -> Result<RestoreStatus> {
-    // An operator that predates dry runs would restore for real. It obeys `cancel`, which a dry run ignores.
-    (spec["dryRun"], spec["cancel"]) = (json!(true), json!(true));
+    spec["dryRun"] = json!(true);
     let interrupt = Interrupt::catch();
     let metadata = json!({ "generateName": "dry-run-" });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
@@ -187,10 +186,7 @@ async fn wait(session: &Session, name: &str, checks: Option<u32>) -> Result<Rest
     for check in 0..checks.unwrap_or(MAX_CHECKS) {
         let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
         if live.has_ended() {
-            return match live.status.filter(|status| status.report.is_some()) {
-                Some(status) => Ok(status),
-                None => bail!("the operator is too old for this command. Upgrade Reprieve"),
-            };
+            return Ok(live.status.unwrap_or_default());
         }
         if let Some(down) = session.operator_down().await {
             bail!("{down}");

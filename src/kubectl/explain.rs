@@ -95,7 +95,9 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
     }
     let site = object.clone().try_parse::<Site>().ok().filter(|_| resource.kind == "Site");
     let checked = match &site {
-        Some(site) => Some(health::check(session, Some(site)).await?.map(|it| it.of(name))),
+        Some(site) => {
+            Some(health::check(session, Some(site)).await?.map(|it| health::verdict(&it, name)))
+        }
         None => None,
     };
     let verdict = checked.clone().and_then(Result::ok).flatten();

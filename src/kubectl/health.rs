@@ -8,8 +8,9 @@ use serde_json::json;
 use super::session::Session;
 use super::timeline::timeline_in;
 use super::{Interrupted, dry_run};
+use crate::cli::version;
 use crate::kinds::{
-    FleetHealth, HealthState, Outage, Site, TenantHealth, TimelineScope, UndoSource, names,
+    FleetHealth, HealthState, Site, TenantHealth, TimelineScope, UndoSource, names,
 };
 
 /// `status` must answer even if the operator hangs.
@@ -17,29 +18,21 @@ const MAX_CHECKS: u32 = 6;
 /// A Restore can name this many Sites.
 const MAX_IDS: usize = 1000;
 
-pub struct Verdicts {
-    pub health: FleetHealth,
-    pub down: Vec<Outage>,
-}
+/// The error says why there is no answer.
+pub type Checked = Result<FleetHealth, String>;
 
-/// The inner error says why there is no answer.
-pub type Checked = Result<Verdicts, String>;
-
-impl Verdicts {
-    /// Returns the state and the cause for a Site that was checked, unless the list had no room for it.
-    pub fn of(&self, site: &str) -> Option<TenantHealth> {
-        let health = &self.health;
-        let is_whole = health.count(|it| it != HealthState::Serving) == health.tenants.len() as i64
-            && health.count(|it| it == HealthState::Serving) > 0;
-        let serving = || TenantHealth {
-            site: site.to_owned(),
-            state: HealthState::Serving,
-            cause: String::new(),
-            entries: vec![],
-            next_step: None,
-        };
-        health.tenants.iter().find(|it| it.site == site).cloned().or_else(|| is_whole.then(serving))
-    }
+/// Returns the state and the cause for a Site that was checked, unless the list had no room for it.
+pub fn verdict(health: &FleetHealth, site: &str) -> Option<TenantHealth> {
+    let is_whole = health.count(|it| it != HealthState::Serving) == health.tenants.len() as i64
+        && health.count(|it| it == HealthState::Serving) > 0;
+    let serving = || TenantHealth {
+        site: site.to_owned(),
+        state: HealthState::Serving,
+        cause: String::new(),
+        entries: vec![],
+        next_step: None,
+    };
+    health.tenants.iter().find(|it| it.site == site).cloned().or_else(|| is_whole.then(serving))
 }
 
 /// Reads the result of the operator's last check, which every role may do.
@@ -50,13 +43,15 @@ pub async fn published(session: &Session) -> Checked {
 
     let text = live.and_then(|it| it.data?.remove(key));
     let health: Option<FleetHealth> = text.and_then(|it| serde_json::from_str(&it).ok());
-    let health = health.ok_or("the operator has published no result yet")?;
-    Ok(Verdicts { down: health.outages(|_| None), health })
+    Ok(health.ok_or("the operator has published no result yet")?)
 }
 
 /// Checks these Sites, or all, right now. Returns nothing if the user may not ask, or gets no answer.
-pub async fn live(session: &Session, sites: Option<&[Site]>) -> Result<Option<Verdicts>> {
+pub async fn live(session: &Session, sites: Option<&[Site]>) -> Result<Option<FleetHealth>> {
     if !session.may_create("restores").await || session.operator_down().await.is_some() {
+        return Ok(None);
+    }
+    if version::require_same(&session.client).await.is_err() {
         return Ok(None);
     }
 
@@ -72,7 +67,7 @@ pub async fn live(session: &Session, sites: Option<&[Site]>) -> Result<Option<Ve
         status => status.ok(),
     };
     let timeline = status.as_ref().and_then(|it| timeline_in(it).ok());
-    Ok(timeline.map(|it| Verdicts { health: it.verdicts(), down: it.down.clone() }))
+    Ok(timeline.map(|it| it.verdicts()))
 }
 
 /// Prefers a live check.
@@ -87,7 +82,8 @@ pub async fn check(session: &Session, site: Option<&Site>) -> Result<Checked> {
     let found = published(session).await;
     let Some(site) = site else { return Ok(found) };
     Ok(found.and_then(|all| {
-        let own = all.of(&site.name_any()).ok_or("the operator's list has no room for it")?;
-        Ok(Verdicts { health: FleetHealth::of([&own]), down: vec![] })
+        let own =
+            verdict(&all, &site.name_any()).ok_or("the operator's list has no room for it")?;
+        Ok(FleetHealth::of([&own]))
     }))
 }

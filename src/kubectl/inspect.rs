@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use kube::ResourceExt as _;
-use kube::api::PostParams;
 use serde_json::json;
 
 use super::Exit;
 use super::kinds;
 use super::output::{print, say};
-use super::session::{Session, with_operation};
+use super::session::Session;
 use crate::cli::times;
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{DrillOutcome, RestoreDrill, Time, names};
@@ -50,15 +49,7 @@ pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
             "keepSeconds": args.keep, "timeoutSeconds": TIMEOUT_SECONDS,
         },
     }))?;
-    // An older CRD would drop the ID, and the drill would test other Sites.
-    let (params, operation) =
-        (PostParams { dry_run: true, ..PostParams::default() }, "create a RestoreDrill");
-    if with_operation(session.all::<RestoreDrill>().create(&params, &drill).await, operation)?.spec
-        != drill.spec
-    {
-        bail!("the RestoreDrill CRD in this cluster is too old for this command. Upgrade Reprieve");
-    }
-    let name = session.create(&drill, operation).await?.name_any();
+    let name = session.create(&drill, "create a RestoreDrill").await?.name_any();
     say!("restoredrill/{name} created. Restoring the Site into scratch namespaces");
     let has_run =
         |drill: &RestoreDrill| drill.status.as_ref().is_some_and(|it| !it.runs.is_empty());

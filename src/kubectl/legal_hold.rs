@@ -96,10 +96,7 @@ async fn write(session: &Session, mut site: Site, change: &Change) -> Result<Sit
             patch["metadata"]["annotations"] = json!({ (names::ANNOTATION_LIFT_HOLD): time });
         }
         match session.patch::<Site>(&name, &patch, "change the legal hold").await {
-            Ok(changed) if wanted(&changed) == reason.as_deref() => return Ok(changed),
-            Ok(_) => {
-                bail!("the Site CRD in this cluster is too old for legal holds. Upgrade Reprieve")
-            }
+            Ok(changed) => return Ok(changed),
             Err(error) => {
                 let newer = api
                     .get(&name)
@@ -211,7 +208,7 @@ fn records(config_map: &Value) -> Vec<HoldRecord> {
     serde_json::from_str(config_map["data"][LIST].as_str().unwrap_or_default()).unwrap_or_default()
 }
 
-/// Returns the holds of IDs that have no Site. A role from an earlier release cannot read them.
+/// Returns the holds of IDs that have no Site. A custom role may not read them.
 pub async fn without_site(session: &Session) -> Vec<HoldRecord> {
     let live = untyped::read(&session.client, &config_map()).await;
     records(

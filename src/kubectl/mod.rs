@@ -1,8 +1,7 @@
 //! The `kubectl reprieve` plugin: everyday Reprieve tasks without writing YAML.
 //!
 //! The plugin shows what the operator reports, and writes objects with the user's own permissions.
-//! It must not make decisions or import the controllers, so its version can differ from the
-//! operator's.
+//! It must not make decisions or import the controllers, because only the operator's answer counts.
 
 mod approve;
 mod backup;
@@ -47,8 +46,8 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::cli::adopt;
 use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
+use crate::cli::{adopt, version};
 use crate::kinds::RequestAction;
 
 /// Public for the test in a browser.
@@ -80,20 +79,18 @@ enum Command {
     Plan(request::PlanArgs),
     /// Request a deletion: review the plan, confirm it and submit it for approval.
     #[command(override_usage = target_usage("request --reason <TEXT>"))]
-    Request(request::RequestArgs),
+    Request(request::DeleteArgs),
     /// Request that Sites, or some namespaces of one, are released from Reprieve.
     ///
     /// The namespaces and their objects stay. The request needs the same approvals as a deletion. In the
     /// guard's mode Warn, an administrator needs no other approver.
     #[command(override_usage = target_usage("release --reason <TEXT>"))]
-    // A release has no retention window, but earlier versions have accepted the flag.
-    #[command(mut_arg("retention_seconds", |flag| flag.hide(true)))]
     Release(request::ReleaseArgs),
     /// Request that the backups of purged Sites are erased before they expire.
     ///
     /// The request needs the override quorum, and waits for the retention window.
     #[command(override_usage = target_usage("erase --reason <TEXT>"))]
-    Erase(request::RequestArgs),
+    Erase(request::DeleteArgs),
     /// Review and approve the plan of a DeletionRequest.
     Approve(approve::ApproveArgs),
     /// Reject a DeletionRequest, which ends it.
@@ -126,7 +123,7 @@ enum Command {
     Timeline(timeline::Args),
     /// Reverse entries of the timeline, or the deletions of a period.
     ///
-    /// Without an ID or --since, lists the deletions and changes of the last day, and writes nothing.
+    /// `kubectl reprieve timeline` lists the entries and their IDs.
     Undo(undo::Args),
     /// Lift a freeze and reset the circuit breaker, or pause it before a planned removal.
     Unfreeze(unfreeze::Args),
@@ -175,6 +172,17 @@ enum Command {
     /// Print completions. Called by the completion script.
     #[command(hide = true)]
     Complete(completion::Args),
+}
+
+impl Command {
+    /// A plugin of any version may diagnose, prepare an installation and stop a deletion.
+    fn needs_same_version(&self) -> bool {
+        let diagnoses = matches!(
+            self,
+            Self::Status | Self::Watch(_) | Self::Explain(_) | Self::History(_) | Self::Doctor
+        );
+        !diagnoses && !matches!(self, Self::Init(_) | Self::Cancel(_) | Self::Reject(_))
+    }
 }
 
 /// Builds the usage line of `plan` or `request`. The generated one puts `<KIND>` after the IDs,
@@ -253,24 +261,22 @@ fn fail(error: &anyhow::Error) -> ExitCode {
 }
 
 async fn run(cli: &Cli) -> anyhow::Result<Exit> {
-    let session = async || cli.session.open().await;
+    let session = async || {
+        let session = cli.session.open().await?;
+        if cli.command.needs_same_version() {
+            version::require_same(&session.client).await?;
+        }
+        anyhow::Ok(session)
+    };
     match &cli.command {
         Command::Plan(args) => request::plan(&session().await?, args).await,
         Command::Request(args) => {
-            request::request(&session().await?, args, RequestAction::Delete, &[]).await
+            request::delete(&session().await?, args, RequestAction::Delete).await
         }
         Command::Erase(args) => {
-            request::request(&session().await?, args, RequestAction::Erase, &[]).await
+            request::delete(&session().await?, args, RequestAction::Erase).await
         }
-        Command::Release(args) => {
-            request::request(
-                &session().await?,
-                &args.request,
-                RequestAction::Release,
-                &args.namespace,
-            )
-            .await
-        }
+        Command::Release(args) => request::release(&session().await?, args).await,
         Command::History(query) => history::history(&session().await?, query).await,
         Command::LegalHold(args) => legal_hold::legal_hold(&session().await?, args).await,
         Command::Diff(args) => dry_run::diff(&session().await?, args).await,
@@ -329,9 +335,11 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_of_bad_arguments_stay_as_released() {
+    fn bad_arguments_have_their_exit_codes() {
         let is_usage_error = |line: &str| Cli::try_parse_from(line.split(' ')).is_err();
         assert!(is_usage_error("plugin watch --interval=0"));
+        // A script that has lost its ID or its time must not succeed.
+        assert!(is_usage_error("plugin undo --yes"));
         // The command itself refuses this, with exit code 1.
         assert!(!is_usage_error("plugin restore site a --object secret/"));
         assert!(restore_object::selectors(&["secret/".to_owned()]).is_err());
@@ -371,12 +379,12 @@ mod help_tests {
     use super::*;
 
     #[test]
-    fn a_release_accepts_a_retention_window_but_does_not_offer_one() {
+    fn a_release_has_no_retention_window() {
         for (name, is_offered) in [("request", true), ("erase", true), ("release", false)] {
             let help = command().find_subcommand_mut(name).unwrap().render_long_help().to_string();
             assert_eq!(help.contains("--retention"), is_offered, "{help}");
             let line = ["plugin", name, "--reason=r", "--retention=72h", "site", "a", "b"];
-            parse(line.map(Into::into).into()).unwrap();
+            assert_eq!(parse(line.map(Into::into).into()).is_ok(), is_offered);
         }
     }
 
@@ -396,6 +404,6 @@ mod help_tests {
             assert_eq!(full.matches(&format!("\n  {name} ")).count(), 1, "{name}");
             assert!(!one.render_long_help().to_string().contains("--as-group"), "{name}");
         }
-        parse(["plugin", "undo", "--context=a"].map(Into::into).into()).unwrap();
+        parse(["plugin", "timeline", "--context=a"].map(Into::into).into()).unwrap();
     }
 }

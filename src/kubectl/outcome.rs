@@ -101,7 +101,8 @@ async fn recovered(
     names.extend(sites.keys().cloned());
     let describe = |name: String| {
         let site = sites.remove(&name);
-        let verdict = verdicts.as_ref().filter(|_| site.is_some()).and_then(|it| it.of(&name));
+        let verdict =
+            verdicts.as_ref().filter(|_| site.is_some()).and_then(|it| health::verdict(it, &name));
         Recovered { name, site, verdict }
     };
     Ok(names.into_iter().map(describe).collect())

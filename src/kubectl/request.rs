@@ -25,19 +25,38 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct PlanArgs {
     #[command(flatten)]
     scope: Scope,
+    #[command(flatten)]
+    window: Window,
+}
+
+/// A request that has a retention window.
+#[derive(Debug, clap::Args)]
+pub struct DeleteArgs {
+    #[command(flatten)]
+    request: RequestArgs,
+    #[command(flatten)]
+    window: Window,
+}
+
+#[derive(Debug, clap::Args)]
+struct Window {
+    /// Retention window from the hold to the purge, in seconds or as a duration such as 72h. Default: the
+    /// policy's window.
+    #[arg(long, visible_alias = "retention", value_name = "DURATION", value_parser = times::seconds)]
+    retention_seconds: Option<i64>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct ReleaseArgs {
     #[command(flatten)]
-    pub request: RequestArgs,
+    request: RequestArgs,
     /// Release only this namespace of the Site. Can be repeated.
     #[arg(long, value_name = "NAME")]
-    pub namespace: Vec<String>,
+    namespace: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
-pub struct RequestArgs {
+struct RequestArgs {
     #[command(flatten)]
     scope: Scope,
     /// Reason for the deletion, shown to approvers and operators. Tenants never see it.
@@ -68,10 +87,6 @@ struct Scope {
     /// Maximum number of Sites or Apps to delete. Default: the policy's limit.
     #[arg(long, value_name = "NUMBER")]
     max_entities: Option<i64>,
-    /// Retention window from the hold to the purge, in seconds or as a duration such as 72h. Default: the
-    /// policy's window.
-    #[arg(long, visible_alias = "retention", value_name = "DURATION", value_parser = times::seconds)]
-    retention_seconds: Option<i64>,
     /// Delete nothing before this time: `2027-03-31`, `2027-03-31 18:00` or `90d` from now. If the request
     /// has a retention window, the targets stay in service until one window before it.
     #[arg(long, value_name = "TIME", value_parser = times::ahead)]
@@ -108,7 +123,7 @@ impl Scope {
             "apiVersion": names::API_VERSION, "kind": "DeletionRequest", "metadata": metadata,
             "spec": {
                 "target": { "kind": self.targets.kind(), "ids": ids }, "reason": reason, "ticket": ticket,
-                "maxEntities": self.max_entities, "retentionSeconds": self.retention_seconds,
+                "maxEntities": self.max_entities,
                 "expectedAlerts": self.expect_alert, "draft": true, "notBeforeTime": self.not_before,
                 "tenantMessage": self.tenant_message.as_ref().filter(|text| !text.trim().is_empty()),
             },
@@ -124,9 +139,8 @@ impl Scope {
 async fn create_planned_draft<'a>(
     session: &'a Session,
     manifest: &DeletionRequest,
-    confirmed: bool,
 ) -> Result<(Draft<'a>, DeletionRequest)> {
-    let draft = Draft::create(session, manifest, confirmed).await?;
+    let draft = Draft::create(session, manifest).await?;
     match draft.planned().await {
         Ok(request) => Ok((draft, request)),
         Err(error) => Err(draft.abandon(error).await),
@@ -135,12 +149,13 @@ async fn create_planned_draft<'a>(
 
 pub async fn plan(session: &Session, args: &PlanArgs) -> Result<Exit> {
     let reason = "a preview by kubectl reprieve plan";
-    let manifest = args.scope.manifest(session, None, reason, None).await?;
+    let mut manifest = args.scope.manifest(session, None, reason, None).await?;
+    manifest.spec.retention_seconds = args.window.retention_seconds;
     preview(session, &manifest).await
 }
 
 async fn preview(session: &Session, manifest: &DeletionRequest) -> Result<Exit> {
-    let (draft, request) = create_planned_draft(session, manifest, false).await?;
+    let (draft, request) = create_planned_draft(session, manifest).await?;
     let outcome = draft.remove().await?;
     let refused = state(&request) == RequestState::Refused;
     if !print(std::slice::from_ref(&request))? {
@@ -154,10 +169,20 @@ async fn preview(session: &Session, manifest: &DeletionRequest) -> Result<Exit> 
     Ok(if refused { Exit::Unsuccessful } else { Exit::Success })
 }
 
-pub async fn request(
+/// Requests a deletion or an erasure.
+pub async fn delete(session: &Session, args: &DeleteArgs, action: RequestAction) -> Result<Exit> {
+    request(session, &args.request, action, args.window.retention_seconds, &[]).await
+}
+
+pub async fn release(session: &Session, args: &ReleaseArgs) -> Result<Exit> {
+    request(session, &args.request, RequestAction::Release, None, &args.namespace).await
+}
+
+async fn request(
     session: &Session,
     args: &RequestArgs,
     action: RequestAction,
+    retention_seconds: Option<i64>,
     namespaces: &[String],
 ) -> Result<Exit> {
     if !args.yes && !args.dry_run && !is_interactive() {
@@ -168,6 +193,7 @@ pub async fn request(
     }
     let (name, ticket) = (args.name.as_deref(), args.ticket.as_deref());
     let mut manifest = args.scope.manifest(session, name, &args.reason, ticket).await?;
+    manifest.spec.retention_seconds = retention_seconds;
     if action != RequestAction::Delete {
         manifest.spec.action = Some(action);
         manifest.spec.namespaces = Some(namespaces.to_vec()).filter(|all| !all.is_empty());
@@ -176,7 +202,7 @@ pub async fn request(
     if args.dry_run {
         return preview(session, &manifest).await;
     }
-    let (draft, request) = create_planned_draft(session, &manifest, args.yes).await?;
+    let (draft, request) = create_planned_draft(session, &manifest).await?;
     show!("{}", plan::plan(&request, &session.reader, false));
     if request.has_ended() {
         say!("{}", status::message(&request));

@@ -1,42 +1,14 @@
 //! Builds and creates the Restore object, for the commands that use one.
 
 use anyhow::{Context as _, Result, bail};
-use kube::api::PostParams;
 use serde_json::json;
 
-use super::session::{Session, with_operation};
+use super::session::Session;
 use crate::kinds::Restore;
 use crate::kinds::format::quoted;
 
-/// Creates a Restore, unless an older CRD would drop fields that change what it does.
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
-    let (restore, operation): (Restore, _) = (serde_json::from_value(restore)?, "create a Restore");
-    let safeguards = |it: &Restore| {
-        (
-            it.spec.data.clone(),
-            it.spec.rollback.clone(),
-            it.spec.volume.clone(),
-            it.spec.dry_run,
-            it.spec.revert,
-            // `restore all --yes` implies it, and must work with an older operator too.
-            it.spec.replace && it.spec.source.store.is_none(),
-            it.spec.source.at_time,
-            it.spec
-                .source
-                .recycle_bin
-                .as_ref()
-                .map(|of| (of.until_time, of.list_bursts, of.timeline, of.remove_added)),
-        )
-    };
-    if safeguards(&restore) != Default::default() {
-        let params = PostParams { dry_run: true, ..PostParams::default() };
-        let stored =
-            with_operation(session.all::<Restore>().create(&params, &restore).await, operation)?;
-        if safeguards(&stored) != safeguards(&restore) {
-            bail!("the Restore CRD in this cluster is too old for this command. Upgrade Reprieve");
-        }
-    }
-    session.create(&restore, operation).await
+    session.create(&serde_json::from_value::<Restore>(restore)?, "create a Restore").await
 }
 
 /// Converts the values of `--object` to `spec.include`.

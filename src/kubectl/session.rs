@@ -168,7 +168,7 @@ pub fn with_advice<T>(result: Result<T, Error>) -> Result<T> {
     if status.code == 404
         && (message.contains("page not found") || message.contains("requested resource"))
     {
-        bail!("{text}. Reprieve is not installed in this cluster, or its version is too old");
+        bail!("{text}. Reprieve is not installed in this cluster");
     }
     Err(match missing_role(message) {
         Some((user, role)) if status.code == 403 => anyhow!(

@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::health::Verdicts;
 use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
@@ -50,20 +49,19 @@ pub async fn status(session: &Session) -> Result<Exit> {
         say!("! {down}. The status below is stale, and no request proceeds or is cancelled.");
     }
     let checked = match facts.sites.is_empty() {
-        true => Ok(Verdicts { health: FleetHealth::default(), down: vec![] }),
+        true => Ok(FleetHealth::default()),
         false => health::check(session, None).await?,
     };
-    facts.health = checked.as_ref().ok().map(|it| it.health.clone());
+    facts.health = checked.as_ref().ok().cloned();
 
     let trip = super::unfreeze::trip(session).await;
     let mut value = as_value(&facts, down.is_some());
     value["breaker"] = json!(trip);
-    value["down"] = json!(checked.as_ref().ok().map(|it| &it.down));
     if !print_value(&value)? {
         if let Some(trip) = trip {
             say!("! {trip}");
         }
-        let tenants = tenants::of_fleet(checked.as_ref().map(|it| &it.health), &session.reader);
+        let tenants = tenants::of_fleet(checked.as_ref(), &session.reader);
         show!("{tenants}{}", overview(&facts, &session.reader));
     }
     Ok(Exit::Success)
@@ -96,7 +94,7 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
     let in_place = std::io::stdout().is_terminal();
     let mut last = String::new();
     loop {
-        let checked = health::published(session).await.map(|it| it.health);
+        let checked = health::published(session).await;
         let facts = Facts {
             health: checked.clone().ok(),
             requests: requests.filter(|request| !request.has_ended()),
@@ -198,7 +196,7 @@ async fn observe(session: &Session) -> Result<Facts> {
         list_where(&sites, "list the Sites", |_: &Site| true),
     )
     .or_else(|error| with_advice(Err(error)))?;
-    // The roles of earlier releases cannot read volumes.
+    // A custom role may not read volumes.
     let bin = super::bin::list(session).await.unwrap_or_default();
     Ok(Facts {
         // A custom role may lack these kinds.

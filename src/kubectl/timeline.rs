@@ -51,8 +51,7 @@ pub async fn timeline(session: &Session, args: &Args) -> Result<Exit> {
 pub fn timeline_in(status: &RestoreStatus) -> Result<&Timeline> {
     let cause = || match status.failures.first() {
         Some(failure) => with_flags(&failure.message),
-        None => "the operator is too old for the timeline. Upgrade Reprieve, or use `undo --since`"
-            .to_owned(),
+        None => "the operator has reported no timeline".to_owned(),
     };
     status.undo.as_ref().and_then(|it| it.timeline.as_ref()).with_context(cause)
 }

@@ -3,35 +3,17 @@
 use anyhow::{Result, bail};
 use serde_json::json;
 
-use super::output::{is_for_programs, print_value, say, show};
+use super::output::{is_for_programs, say};
 use super::restore_object::selectors;
 use super::session::Session;
-use super::timeline::{render, timeline_in};
 use super::view::undo as view;
 use super::{Exit, dry_run, kinds, restore};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
 use crate::kinds::{EntryId, Time, UndoSource, names};
 
-/// How far back the list reaches.
-const LISTED_SECONDS: i64 = 86_400;
-/// These mean nothing for the list. A script that has lost its ID or its time must not succeed.
-const NEED_EVENTS: [&str; 10] = [
-    "remove_added",
-    "object",
-    "exclude",
-    "revert",
-    "restart",
-    "accept_data_loss",
-    "skip_safety_backup",
-    "yes",
-    "name",
-    "no_wait",
-];
-
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("acting").args(NEED_EVENTS).multiple(true).requires("events"))]
-#[command(group = clap::ArgGroup::new("events").args(["entries", "since"]))]
+#[command(group = clap::ArgGroup::new("events").args(["entries", "since"]).required(true))]
 #[command(group = clap::ArgGroup::new("writes").args(["entries", "changes"]).multiple(true))]
 pub struct Args {
     /// IDs of entries from `kubectl reprieve timeline`.
@@ -44,7 +26,7 @@ pub struct Args {
     /// `2026-11-20T06:00:00Z`.
     #[arg(long, value_name = "TIME", value_parser = times::since)]
     since: Option<Time>,
-    /// Leave what was deleted or changed after this time alone. Without --since, list the 24 hours before it.
+    /// Leave what was deleted or changed after this time alone.
     #[arg(long, value_name = "TIME", value_parser = times::until)]
     until: Option<Time>,
     /// ID or name of a Site. Can be repeated. Default: every Site that has something to undo.
@@ -98,24 +80,19 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
     for site in &args.site {
         ids.insert(kinds::site_id(session, site).await?);
     }
-    let end = args.until.unwrap_or(session.reader.now);
     let entries =
         std::collections::BTreeSet::from_iter(args.entries.iter().map(EntryId::to_string));
     let has_entries = !entries.is_empty();
     let source = UndoSource {
         entries: has_entries.then(|| Vec::from_iter(entries)),
-        since_time: (!has_entries).then(|| args.since.unwrap_or(end.plus_seconds(-LISTED_SECONDS))),
+        since_time: args.since,
         until_time: args.until,
         ids: (!ids.is_empty()).then(|| Vec::from_iter(ids)),
         changes: args.changes,
         repairs: args.repairs,
         remove_added: args.remove_added,
-        list_bursts: args.since.is_none() && !has_entries,
         ..UndoSource::default()
     };
-    if source.list_bursts {
-        return list(session, &source).await;
-    }
     if let Some(since) = args.since.filter(|_| !is_for_programs()) {
         say!("{}", view::period(&source, since, &session.reader));
     }
@@ -148,16 +125,4 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
     let metadata = json!({ "name": args.name, "generateName": "undo-" });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
     restore::start(session, manifest, args.no_wait).await
-}
-
-async fn list(session: &Session, source: &UndoSource) -> Result<Exit> {
-    let status = dry_run::run(session, json!({ "source": { "recycleBin": source } })).await?;
-    if !print_value(&status)? {
-        let timeline = match timeline_in(&status) {
-            Err(_) if !status.failures.is_empty() => &Default::default(),
-            found => found?,
-        };
-        show!("{}\nNothing was changed.\n", render(session, timeline, &status));
-    }
-    Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
 }

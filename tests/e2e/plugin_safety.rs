@@ -233,6 +233,34 @@ async fn nothing_happens_until_the_requester_confirms() {
     stage.sandbox.stop().expect("the sandbox stops");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plugin_of_another_version_only_diagnoses_and_cancels() {
+    let Some(stage) = TestCluster::start().await else { return };
+    stage.admin.set_up(&sample(SITE, "acme", 1));
+    stage.admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
+    stage.request_deletion("open", "Site", &["site-1"], 600);
+    let TestCluster { sandbox, operator, admin, .. } = stage;
+    drop(operator);
+    let label =
+        "label lease reprieve -n reprieve-system --overwrite app.kubernetes.io/version=0.1.0";
+    admin.kubectl(label).expect_ok();
+    let plugin = crate::plugin::PluginUser(sandbox.admin_kubeconfig());
+    let objects = || admin.kubectl("get dreq,restores,drills,sites -o name").expect_ok().to_owned();
+    let before = objects();
+
+    for line in ["plan site site-1", "timeline", "inspect site-1", "adopt -l tenant --yes"] {
+        plugin.expect_line(line, 1, &["the operator has version 0.1.0"]);
+    }
+    plugin.expect_line("status", 0, &["open"]);
+    assert_eq!(objects(), before);
+
+    // The command then waits for the operator.
+    let mut cancel = sandbox.command(PLUGIN, &plugin.0).args(["cancel", "open"]).spawn().unwrap();
+    admin.wait_until("dreq open", "a cancellation", |live| live["spec"]["cancel"] == true);
+    _ = cancel.kill();
+    cancel.wait().expect("the plugin ends");
+}
+
 /// Writes the administrator's kubeconfig with `as` set to this user.
 fn impersonating(stage: &TestCluster, user: &str) -> PathBuf {
     let view = stage.admin.kubectl("config view --raw -o json");

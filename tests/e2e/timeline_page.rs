@@ -46,7 +46,7 @@ fn render(mut timeline: Value, tenants: &[Value], serving: usize) -> String {
     let counts =
         json!([{"state": "Down", "count": tenants.len()}, {"state": "Serving", "count": serving}]);
     let mut all = json!({
-        "sinceTime": time(0), "omitted": 0, "downCount": tenants.len(), "down": [], "gaps": [], "backups": [],
+        "sinceTime": time(0), "omitted": 0, "downCount": tenants.len(), "gaps": [], "backups": [],
         "health": {"counts": counts, "tenants": tenants},
     });
     all.as_object_mut().unwrap().append(timeline.as_object_mut().unwrap());

@@ -5678,12 +5678,6 @@ spec:
                         nullable: true
                         type: array
                         x-kubernetes-list-type: set
-                      listBursts:
-                        description: |-
-                          Like `timeline`, but only for the entries that delete or change something. It also fills
-                          `status.undo.bursts`. Requires `dryRun`. Defaults to false.
-                        nullable: true
-                        type: boolean
                       removeAdded:
                         description: |-
                           Deletes the objects that these events have added, after a safety backup. It never deletes
@@ -5879,8 +5873,6 @@ spec:
               rule: "!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
             - message: volume is immutable; create a new Restore
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
-            - message: "source.recycleBin.listBursts requires dryRun: true"
-              rule: "!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun"
             - message: "source.recycleBin.timeline requires dryRun: true"
               rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
           status:
@@ -6326,10 +6318,12 @@ spec:
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                       required:
@@ -6368,10 +6362,12 @@ spec:
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                         warning:
@@ -6419,18 +6415,18 @@ spec:
                                 nullable: true
                                 type: string
                               outcome:
-                                description: >-
-                                  The outcome. An object that is `New` is removed, and one with `Run` is
-                                  restarted.
+                                description: The outcome.
                                 enum:
                                 - Refuse
                                 - Create
                                 - Revert
                                 - Run
+                                - Restart
                                 - Skip
                                 - Missing
                                 - Changed
                                 - New
+                                - Remove
                                 - Unchanged
                                 type: string
                             required:
@@ -6824,96 +6820,6 @@ spec:
                   `source.store`.
                 nullable: true
                 properties:
-                  bursts:
-                    description: >-
-                      For `listBursts`, the five newest entries with deletions and the five largest
-                      others, oldest first.
-                    items:
-                      description: The summary of an entry of the timeline.
-                      properties:
-                        command:
-                          description: The command that reverses the burst.
-                          type: string
-                        endTime:
-                          description: The time of the last one.
-                          format: date-time
-                          type: string
-                        kinds:
-                          additionalProperties:
-                            format: int64
-                            type: integer
-                          description: The number of deletions or changes by kind.
-                          type: object
-                        ongoing:
-                          description: True if more may follow.
-                          type: boolean
-                        siteCount:
-                          description: The number of Sites.
-                          format: int64
-                          type: integer
-                        sites:
-                          description: The names of the first 1000 Sites.
-                          items:
-                            type: string
-                          type: array
-                        startTime:
-                          description: The time of the first one.
-                          format: date-time
-                          type: string
-                      required:
-                      - command
-                      - endTime
-                      - kinds
-                      - ongoing
-                      - siteCount
-                      - sites
-                      - startTime
-                      type: object
-                    type: array
-                  changeBursts:
-                    description: The same for the entries with changes and no deletion.
-                    items:
-                      description: The summary of an entry of the timeline.
-                      properties:
-                        command:
-                          description: The command that reverses the burst.
-                          type: string
-                        endTime:
-                          description: The time of the last one.
-                          format: date-time
-                          type: string
-                        kinds:
-                          additionalProperties:
-                            format: int64
-                            type: integer
-                          description: The number of deletions or changes by kind.
-                          type: object
-                        ongoing:
-                          description: True if more may follow.
-                          type: boolean
-                        siteCount:
-                          description: The number of Sites.
-                          format: int64
-                          type: integer
-                        sites:
-                          description: The names of the first 1000 Sites.
-                          items:
-                            type: string
-                          type: array
-                        startTime:
-                          description: The time of the first one.
-                          format: date-time
-                          type: string
-                      required:
-                      - command
-                      - endTime
-                      - kinds
-                      - ongoing
-                      - siteCount
-                      - sites
-                      - startTime
-                      type: object
-                    type: array
                   confirm:
                     description: For a plan of entries, the value for `source.recycleBin.confirm`.
                     nullable: true
@@ -6938,18 +6844,18 @@ spec:
                             type: string
                           type: array
                         outcome:
-                          description: >-
-                            What the undo would do. It removes an object that is `New`, and restarts one
-                            with `Run`.
+                          description: What the undo would do.
                           enum:
                           - Refuse
                           - Create
                           - Revert
                           - Run
+                          - Restart
                           - Skip
                           - Missing
                           - Changed
                           - New
+                          - Remove
                           - Unchanged
                           type: string
                         warning:
@@ -6962,7 +6868,7 @@ spec:
                       type: object
                     type: array
                   omitted:
-                    description: The number of objects or bursts that are not listed.
+                    description: The number of objects that are not listed.
                     format: int64
                     type: integer
                   sites:
@@ -7021,30 +6927,6 @@ spec:
                           - hasFiles
                           - name
                           - time
-                          type: object
-                        type: array
-                      down:
-                        description: The first 500 Sites that are down.
-                        items:
-                          description: A Site that is down.
-                          properties:
-                            advice:
-                              description: The next step.
-                              nullable: true
-                              type: string
-                            lastEntry:
-                              description: The ID of its last entry that is not undone, apart from Reprieve's own.
-                              nullable: true
-                              type: string
-                            message:
-                              description: The cause of its verdict.
-                              type: string
-                            site:
-                              description: The name of the Site.
-                              type: string
-                          required:
-                          - message
-                          - site
                           type: object
                         type: array
                       downCount:
@@ -7286,7 +7168,6 @@ spec:
                         type: string
                     required:
                     - backups
-                    - down
                     - downCount
                     - entries
                     - gaps
@@ -8345,6 +8226,7 @@ spec:
                   - BackupsOverdue
                   - BackupsUnscheduled
                   - LossDetected
+                  - BreakerTripped
                   - AppDeletionScheduled
                   - AppDeletionReminder
                   - AppDeletionCancelled
@@ -8432,6 +8314,7 @@ spec:
                       - BackupsOverdue
                       - BackupsUnscheduled
                       - LossDetected
+                      - BreakerTripped
                       - AppDeletionScheduled
                       - AppDeletionReminder
                       - AppDeletionCancelled
@@ -8482,7 +8365,7 @@ spec:
                 key)
               rule: has(self.email) || has(self.secretRef)
             - message: events contains an event for a different audience
-              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))"
+              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected', 'BreakerTripped'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))"
           status:
             description: The delivery status of a Notifier.
             nullable: true

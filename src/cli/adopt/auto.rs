@@ -134,7 +134,7 @@ async fn policy(client: &Client, name: &str) -> Result<DeletionPolicy> {
 async fn save_rule(client: &Client, Rules { rule, policy: name }: &Rules) -> Result<()> {
     let api = Api::<DeletionPolicy>::all(client.clone());
     let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let saved = loop {
+    loop {
         let live = policy(client, name).await?;
         let mut all = live.spec.adoption;
         match all.iter_mut().find(|it| it.selector == rule.selector) {
@@ -146,16 +146,9 @@ async fn save_rule(client: &Client, Rules { rule, policy: name }: &Rules) -> Res
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "adoption": all } }));
         match api.patch(name, &params, &patch).await {
             Err(error) if is_conflict(&error) => tokio::time::sleep(POLL).await,
-            result => break result.during("save the rule").map_err(without_sources)?,
+            result => return result.during("save the rule").map(drop).map_err(without_sources),
         }
-    };
-
-    if !saved.spec.adoption.contains(rule) {
-        bail!(
-            "the installed CRDs are too old for this rule. Upgrade Reprieve, or leave out --auto"
-        );
     }
-    Ok(())
 }
 
 /// Waits until the namespaces have their Sites. Returns false if one was refused.

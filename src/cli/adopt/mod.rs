@@ -131,6 +131,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
     if args.output.is_none() {
         require::<Site>(&client, "create", "", "reprieve-site-admin").await?;
         require::<Namespace>(&client, "list", "", "reprieve-site-admin").await?;
+        crate::cli::version::require_same(&client).await?;
     }
 
     let mut candidates =

@@ -96,10 +96,6 @@ pub struct Args {
     #[arg(long, env = "REPRIEVE_DATA_MOVERS", value_name = "NUMBER", default_value = "auto", value_parser = MoverCount::parse)]
     pub(super) data_movers: MoverCount,
 
-    /// Has no effect, because only the movers run restic. It is accepted for compatibility.
-    #[arg(long, env = "REPRIEVE_RESTIC", value_name = "PATH")]
-    pub(super) restic: Option<PathBuf>,
-
     /// A RestoreDrill, as JSON, to create if none has its name. The Helm chart sets this until its
     /// first upgrade.
     #[arg(long, env = "REPRIEVE_INITIAL_DRILL", value_name = "JSON", value_parser = initial::parse_drill)]

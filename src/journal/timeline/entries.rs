@@ -6,11 +6,13 @@ use std::sync::Arc;
 use super::event::Event;
 use super::parts::{MAX_PAUSE_SECONDS, Part, split};
 use crate::journal::details::Writer;
-use crate::kinds::{Burst, EntryId, Time, TimelineAction};
+use crate::kinds::{EntryId, Time, TimelineAction};
 use crate::store::Identity;
 
 /// So many Sites may change the same fields independently, one right after the other.
 const MAX_COINCIDENCE: usize = 10;
+/// A longer pause between two Sites ends an entry.
+const PAUSE_SECONDS: i64 = 30;
 
 /// What one writer has done at one time to alike objects.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ impl Entry {
     }
 
     pub fn is_ongoing(&self, now: Time) -> bool {
-        !self.writer().is_reprieve() && now.seconds_since(self.end()) <= Burst::PAUSE_SECONDS
+        !self.writer().is_reprieve() && now.seconds_since(self.end()) <= PAUSE_SECONDS
     }
 }
 
@@ -80,7 +82,7 @@ pub fn group(sites: impl IntoIterator<Item = (Arc<Identity>, Vec<Event>)>) -> Ve
     let mut ended = vec![];
     for part in parts {
         let runs = open.entry((part.writer.clone(), shape_of(&part))).or_default();
-        let pause = if is_restore(&part) { MAX_PAUSE_SECONDS } else { Burst::PAUSE_SECONDS };
+        let pause = if is_restore(&part) { MAX_PAUSE_SECONDS } else { PAUSE_SECONDS };
         ended.extend(
             runs.extract_if(.., |it| part.first().time.seconds_since(it.end) > pause)
                 .map(|it| it.parts),

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 #[x_kube(
     validation = Rule::new("!has(self.pause) || self.group != 'apps'").message("only a custom resource can have pause")
 )]
-#[non_exhaustive]
 pub struct StatefulKind {
     /// The API group of a custom resource, or `apps`. Example: `db.example.com`.
     #[schemars(length(max = 253), regex(pattern = r"^(apps|[a-z0-9-]+(\.[a-z0-9-]+)+)$"))]
@@ -48,7 +47,6 @@ pub struct StatefulKind {
 #[x_kube(
     validation = Rule::new("has(self.annotation) != has(self.field)").message("set either annotation or field")
 )]
-#[non_exhaustive]
 pub struct PauseSetting {
     /// The annotation that is set to `value`. Example: `db.example.com/paused`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,7 +64,6 @@ pub struct PauseSetting {
 /// An object in the same namespace, whose annotations, data, spec and status are state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StateObject {
     /// The API group of a custom resource. Omit it for the core group. Example: `db.example.com`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

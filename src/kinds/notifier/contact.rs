@@ -152,8 +152,8 @@ fn is_language(text: &str) -> bool {
         })
 }
 
-/// Reads each entry as a string, and an object as its JSON, because the released type of the field
-/// is `Vec<String>`.
+/// Reads each entry as a string, and an object as its JSON, so that one invalid contact cannot make
+/// its Site unreadable.
 pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<String>, D::Error> {
     let all: Vec<Value> = nullable::or_default(d)?;
     let text = |value: Value| match value {

@@ -75,7 +75,7 @@ use crate::kinds::time::Time;
     validation = Rule::new("!has(self.email) || self.audience != 'Tenants' || !has(self.email.to) || self.email.to.size() == 0").message("email.to must be empty for audience Tenants, whose addresses come from their Sites"),
     validation = Rule::new("!has(self.cloudEvents) || self.audience == 'Tenants' || has(self.cloudEvents.url)").message("cloudEvents.url is required unless audience is Tenants"),
     validation = Rule::new("has(self.email) || has(self.secretRef)").message("secretRef is required for slack (the webhook URL) and cloudEvents (the signing key)"),
-    validation = Rule::new("!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))").message("events contains an event for a different audience")
+    validation = Rule::new("!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected', 'BreakerTripped'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))").message("events contains an event for a different audience")
 )]
 pub struct NotifierSpec {
     /// The recipients. `Operators` get the progress of requests and operational problems.
@@ -218,9 +218,10 @@ events! {
     BackupsOverdue: Operators,
     /// Sites have no backup schedule. Sent again only if more Sites have none.
     BackupsUnscheduled: Operators,
-    /// A backup has lost much of what its predecessor contained, or the circuit breaker has tripped.
-    /// Sent again when that is resolved.
+    /// A backup has lost much of what its predecessor contained. Sent again when that is resolved.
     LossDetected: Operators,
+    /// The circuit breaker has tripped.
+    BreakerTripped: Operators,
     /// An App of the site is held and will be deleted.
     AppDeletionScheduled: Tenants,
     /// Like `DeletionReminder`, for an App.

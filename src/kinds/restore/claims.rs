@@ -10,7 +10,6 @@ use crate::kinds::{names, nullable};
 /// Restores the data of one PVC into a new PVC in the same namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct VolumeRestore {
     /// The PVC in the backup, as `namespace/name`.
     #[schemars(length(max = 317), regex(pattern = r"^[-a-z0-9]+/[-.a-z0-9]+$"))]
@@ -36,7 +35,6 @@ pub struct VolumeRestore {
 /// The source and the time of the data of a PVC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ClaimResult {
     /// The PVC, as `namespace/name`.
     pub claim: String,
@@ -74,7 +72,6 @@ pub struct ClaimResult {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
-#[non_exhaustive]
 pub enum ClaimSource {
     /// The PVC already existed, and was not changed.
     Existing,

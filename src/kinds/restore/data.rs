@@ -156,7 +156,6 @@ pub struct RollbackStatus {
 /// The recorded state in the plan of a rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RollbackState {
     /// The objects that have it.
     pub objects: Vec<RollbackStateObject>,
@@ -174,7 +173,6 @@ pub struct RollbackState {
 /// An object with recorded state in the plan of a rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RollbackStateObject {
     /// The object. Example: `ConfigMap/acme/db-leader`.
     pub object: String,
@@ -202,7 +200,6 @@ impl RollbackStatus {
 /// The primary of a replicated database in the plan of a rollback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RollbackPrimary {
     /// The database. Example: `Cluster.postgresql.cnpg.io/acme/db`.
     pub database: String,

@@ -89,7 +89,7 @@ pub struct PlannedSites {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlannedObjects {
-    /// The outcome. An object that is `New` is removed, and one with `Run` is restarted.
+    /// The outcome.
     pub outcome: ObjectOutcome,
     /// The kind, with its API group.
     pub kind: String,
@@ -113,6 +113,8 @@ pub enum ObjectOutcome {
     Revert,
     /// A restore would run this hook.
     Run,
+    /// A restore would restart the workload, or replace the Pod.
+    Restart,
     /// A restore would neither create nor change the object.
     Skip,
     /// The object was deleted after the backup.
@@ -121,6 +123,8 @@ pub enum ObjectOutcome {
     Changed,
     /// The object was created after the backup.
     New,
+    /// An undo would save the object, and then delete it.
+    Remove,
     /// The object matches the backup.
     Unchanged,
 }

@@ -117,7 +117,6 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
 #[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
-#[x_kube(validation = Rule::new("!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun").message("source.recycleBin.listBursts requires dryRun: true"))]
 #[x_kube(validation = Rule::new("!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun").message("source.recycleBin.timeline requires dryRun: true"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::health::{Accident, FleetHealth, HealthState, NextStep, TenantHealth};
+use super::health::{Accident, FleetHealth};
 use crate::kinds::time::Time;
 
 /// The Sites that a timeline covers.
@@ -28,8 +28,6 @@ pub struct Timeline {
     pub omitted: i64,
     /// The number of Sites that are down.
     pub down_count: i64,
-    /// The first 500 Sites that are down.
-    pub down: Vec<Outage>,
     /// The verdicts on the selected Sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<FleetHealth>,
@@ -46,34 +44,9 @@ impl Timeline {
     /// The command that shows the timeline.
     pub const COMMAND: &str = "kubectl reprieve timeline";
 
-    /// Returns the verdicts. The operator of 0.6.0 reports only the Sites that are down.
+    /// Returns the verdicts on the selected Sites.
     pub fn verdicts(&self) -> FleetHealth {
-        let verdict = |it: &Outage| TenantHealth {
-            site: it.site.clone(),
-            state: HealthState::Down,
-            cause: it.message.clone(),
-            entries: vec![],
-            next_step: it.advice.as_ref().and_then(|text| {
-                let (purpose, command) = text.strip_suffix('`')?.rsplit_once('`')?;
-                let purpose = purpose.trim_end_matches(", run ").to_owned();
-                Some(NextStep { purpose, command: command.to_owned() })
-            }),
-        };
-        let of_outages = || FleetHealth::of(&Vec::from_iter(self.down.iter().map(verdict)));
-        self.health.clone().unwrap_or_else(of_outages)
-    }
-}
-
-impl FleetHealth {
-    /// Returns the listed tenants that are down, in the form that 0.6.0 has released.
-    pub fn outages(&self, last_entry: impl Fn(&String) -> Option<String>) -> Vec<Outage> {
-        let outage = |it: &TenantHealth| Outage {
-            site: it.site.clone(),
-            message: it.cause.clone(),
-            last_entry: last_entry(&it.site),
-            advice: it.next_step.as_ref().map(|of| format!("{}, run `{}`", of.purpose, of.command)),
-        };
-        self.tenants.iter().filter(|it| it.state == HealthState::Down).map(outage).collect()
+        self.health.clone().unwrap_or_default()
     }
 }
 
@@ -160,22 +133,6 @@ pub struct TimelineObjects {
     /// True if there are more names or fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
-}
-
-/// A Site that is down.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Outage {
-    /// The name of the Site.
-    pub site: String,
-    /// The cause of its verdict.
-    pub message: String,
-    /// The ID of its last entry that is not undone, apart from Reprieve's own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_entry: Option<String>,
-    /// The next step.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub advice: Option<String>,
 }
 
 /// A period for which the timeline may lack events.

@@ -1,7 +1,5 @@
 //! The source of a Restore that reverses deletions inside Sites, and the report of its dry run.
 
-use std::collections::BTreeMap;
-
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -69,14 +67,6 @@ pub struct UndoSource {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub repairs: bool,
-    /// Like `timeline`, but only for the entries that delete or change something. It also fills
-    /// `status.undo.bursts`. Requires `dryRun`. Defaults to false.
-    #[serde(
-        default,
-        deserialize_with = "nullable::or_default",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub list_bursts: bool,
     /// The IDs of the Sites, 1 to 1000. If unset, every Site that has lost something is restored.
     /// Example: `["site-4711"]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,13 +76,6 @@ pub struct UndoSource {
         extend("x-kubernetes-list-type" = "set")
     )]
     pub ids: Option<Vec<String>>,
-}
-
-impl UndoSource {
-    /// Whether it asks for a list of entries instead of a plan.
-    pub fn is_listing(&self) -> bool {
-        self.list_bursts || self.timeline.is_some()
-    }
 }
 
 /// What the dry run of an undo has found.
@@ -110,13 +93,7 @@ pub struct UndoReport {
     /// The timeline, if the source asks for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<Timeline>,
-    /// For `listBursts`, the five newest entries with deletions and the five largest others, oldest first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub bursts: Vec<Burst>,
-    /// The same for the entries with changes and no deletion.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub change_bursts: Vec<Burst>,
-    /// The number of objects or bursts that are not listed.
+    /// The number of objects that are not listed.
     pub omitted: i64,
 }
 
@@ -124,7 +101,7 @@ pub struct UndoReport {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectGroup {
-    /// What the undo would do. It removes an object that is `New`, and restarts one with `Run`.
+    /// What the undo would do.
     pub outcome: ObjectOutcome,
     /// The kind, with its API group. Example: `Deployment.apps`.
     pub kind: String,
@@ -139,34 +116,4 @@ pub struct ObjectGroup {
     /// The namespaces of the objects. Empty for a cluster-scoped object.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-}
-
-/// The summary of an entry of the timeline.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Burst {
-    /// The time of the first one.
-    pub start_time: Time,
-    /// The time of the last one.
-    pub end_time: Time,
-    /// True if more may follow.
-    pub ongoing: bool,
-    /// The number of Sites.
-    pub site_count: i64,
-    /// The names of the first 1000 Sites.
-    pub sites: Vec<String>,
-    /// The number of deletions or changes by kind.
-    pub kinds: BTreeMap<String, i64>,
-    /// The command that reverses the burst.
-    pub command: String,
-}
-
-impl Burst {
-    /// A longer pause between two Sites ends an entry.
-    pub const PAUSE_SECONDS: i64 = 30;
-
-    /// Returns the command for a period that has no end.
-    pub fn open_command(start: Time) -> String {
-        format!("kubectl reprieve undo --since {start}")
-    }
 }

@@ -19,7 +19,7 @@ fn delivers(notifier: &Notifier) -> bool {
     let spec = &notifier.spec;
     spec.audience == Audience::Operators
         && !spec.suspend
-        && (spec.events.is_empty() || spec.events.contains(&MessageEvent::LossDetected))
+        && (spec.events.is_empty() || spec.events.contains(&MessageEvent::BreakerTripped))
         && notifier.status.as_ref().is_some_and(|it| it.conditions.is_true(ConditionType::Ready))
 }
 

@@ -139,15 +139,13 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
     Ok(if has_proof && !has_failed { Exit::Success } else { Exit::Unsuccessful })
 }
 
-/// An earlier operator would keep a scratch Site forever. It is recognized because it reports no
-/// failures on its Lease.
+/// Only the operator removes a scratch Site.
 async fn require_operator(session: &Session) -> Result<()> {
     if let Some(down) = session.operator_down().await {
         bail!("{down}");
     }
     match session.lease(names::LEASE).await.as_ref().and_then(Operator::of) {
-        Some(Operator { failures: Some(_), .. }) => Ok(()),
-        Some(_) => bail!("the operator is too old for this command. Upgrade Reprieve"),
+        Some(_) => Ok(()),
         None => bail!("no operator is running. Check `kubectl get pods -n reprieve-system`"),
     }
 }

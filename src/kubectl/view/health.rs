@@ -209,6 +209,9 @@ fn operator(facts: &Facts, reader: &Reader) -> Finding {
         return bad(format!("the operator has been down since {}", reader.time(*renewed)), remedy);
     }
     let (plugin, version) = (env!("CARGO_PKG_VERSION"), version.as_deref().unwrap_or("unknown"));
+    if let Err(error) = crate::cli::version::compare(version) {
+        return warning(format!("the operator is running: version {version}"), &error.to_string());
+    }
     let plugin_version =
         if version == plugin { String::new() } else { format!(", plugin version {plugin}") };
     good(format!("the operator is running: version {version}{plugin_version}"))

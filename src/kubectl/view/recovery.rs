@@ -34,9 +34,9 @@ fn files(sources: &BTreeSet<ClaimSource>, time: Option<Time>, reader: &Reader) -
 fn actions(planned: &PlannedSites) -> Vec<String> {
     let verbs = [
         (ObjectOutcome::Refuse, "refuse"),
-        (ObjectOutcome::New, "remove"),
+        (ObjectOutcome::Remove, "remove"),
         (ObjectOutcome::Revert, "revert"),
-        (ObjectOutcome::Run, "restart"),
+        (ObjectOutcome::Restart, "restart"),
         (ObjectOutcome::Create, "create"),
     ];
     let describe = |(outcome, verb): (ObjectOutcome, &str)| {

@@ -53,12 +53,8 @@ fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
 }
 
 pub fn totals(report: &DryRunReport) -> String {
-    totals_as(report, |outcome| format!("{outcome:?}"))
-}
-
-pub fn totals_as(report: &DryRunReport, word: impl Fn(ObjectOutcome) -> String) -> String {
     let total = |same: &[crate::kinds::OutcomeCount]| {
-        format!("{}: {}", word(same[0].outcome), same.iter().map(|it| it.count).sum::<i64>())
+        format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
     };
     let totals: Vec<String> =
         report.counts.chunk_by(|a, b| a.outcome == b.outcome).map(total).collect();

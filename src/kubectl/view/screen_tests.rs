@@ -47,7 +47,7 @@ fn a_timeline_ends_with_the_accident_however_old_it_is() {
         let verdicts = Vec::from_iter(sites.iter().enumerate().map(|(at, it)| verdict(at, it)));
         let command = "kubectl reprieve undo 00000010";
         let timeline = json!({
-            "sinceTime": NOW, "entries": Vec::from_iter((0..140).map(entry)), "omitted": 0, "downCount": 0, "down": [],
+            "sinceTime": NOW, "entries": Vec::from_iter((0..140).map(entry)), "omitted": 0, "downCount": 0,
             "gaps": [], "backups": [], "health": FleetHealth::of(&verdicts),
             "accidents": [{"entries": ["00000010"], "siteCount": count, "sites": sites[..4], "command": command}],
         });

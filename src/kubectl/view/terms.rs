@@ -33,7 +33,7 @@ pub fn terms(request: &DeletionRequest) -> String {
         ("Ticket", optional(spec.ticket.as_deref())),
         ("Message to tenants", optional(spec.tenant_message.as_deref())),
     ];
-    // The plan says what the operator will do. An older operator ignores these fields of the spec.
+    // The plan says what the operator will do.
     match head.action.unwrap_or_default() {
         RequestAction::Delete => {}
         RequestAction::Release => {

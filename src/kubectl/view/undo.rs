@@ -8,7 +8,7 @@ use super::report;
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, listed, site_argument};
 use crate::kinds::{
-    Burst, ObjectGroup, ObjectOutcome, ObjectSelector, Restore, RestoreStatus, Time, UndoReport,
+    ObjectGroup, ObjectOutcome, ObjectSelector, Restore, RestoreStatus, Time, UndoReport,
     UndoSource,
 };
 
@@ -38,8 +38,10 @@ pub fn reversal(restore: &Restore) -> Option<String> {
         restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes && it.entries.is_none())?;
     let status = restore.status.as_ref().filter(|it| it.objects.iter().any(|all| all.total > 0))?;
     let until = status.completion_time?.plus_seconds(WATCH_DELAY_SECONDS);
-    let mut command =
-        format!("{} --until {until} --changes --repairs", Burst::open_command(status.start_time?));
+    let mut command = format!(
+        "kubectl reprieve undo --since {} --until {until} --changes --repairs",
+        status.start_time?
+    );
 
     let failed = status.failures.iter().map(|it| &it.site).filter(|it| !it.is_empty());
     let ended: BTreeSet<_> =
@@ -61,15 +63,6 @@ pub fn reversal(restore: &Restore) -> Option<String> {
     Some(format!("To reverse what this undo has overwritten, run:\n  {command}\n"))
 }
 
-/// The outcomes are a released list, so two of them have a second meaning in a plan.
-fn action(outcome: ObjectOutcome, kind: &str) -> String {
-    match outcome {
-        ObjectOutcome::New => "Remove".to_owned(),
-        ObjectOutcome::Run if kind.ends_with(".apps") || kind == "Pod" => "Restart".to_owned(),
-        _ => format!("{outcome:?}"),
-    }
-}
-
 /// The changes of different writers or fields never share a row, so that none hides behind another.
 fn change_of(group: &ObjectGroup) -> Option<&String> {
     (group.outcome == ObjectOutcome::Revert && !group.warning).then_some(&group.message)
@@ -77,11 +70,7 @@ fn change_of(group: &ObjectGroup) -> Option<&String> {
 
 /// Returns the totals, and a row for each group.
 pub(super) fn table(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
-    let totals = status
-        .report
-        .as_ref()
-        .map(|it| report::totals_as(it, |outcome| action(outcome, "")))
-        .unwrap_or_default();
+    let totals = status.report.as_ref().map(report::totals).unwrap_or_default();
     let mut text =
         format!("{}. {totals}", counted(plan.sites, "Site")).trim_end().to_owned() + "\n";
 
@@ -92,7 +81,7 @@ pub(super) fn table(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) 
     let cells = |row: &Row<'_>| {
         let note =
             if row.0.iter().all(|it| it.warning) { "see below".to_owned() } else { row.note() };
-        vec![action(row.0[0].outcome, &row.0[0].kind), row.count().to_string(), row.objects(), note]
+        vec![format!("{:?}", row.0[0].outcome), row.count().to_string(), row.objects(), note]
     };
     if !rows.is_empty() {
         text +=

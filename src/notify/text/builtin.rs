@@ -154,10 +154,13 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
              Set spec.backup.schedule on each Site, for example to @daily. This message is repeated only if more Sites have no schedule.",
         ),
         MessageEvent::LossDetected => (
-            "{% if breaker %}The circuit breaker has tripped for <SITES>{% elif count %}Possible data loss in <SITES>{% else %}Resolved: no Site reports data loss{% endif %}",
-            "{% if breaker %}Something is deleting objects in many Sites: {{ breaker }}\n\nRunbook: docs/runbooks/breaker.md\
-             {% elif count %}A backup of these Sites lacks much of the previous backup's content:\n\n<SITE_LIST>\n\
+            "{% if count %}Possible data loss in <SITES>{% else %}Resolved: no Site reports data loss{% endif %}",
+            "{% if count %}A backup of these Sites lacks much of the previous backup's content:\n\n<SITE_LIST>\n\
              For details: kubectl reprieve explain site/NAME{% else %}The LossDetected condition is no longer true for any Site.{% endif %}",
+        ),
+        MessageEvent::BreakerTripped => (
+            "The circuit breaker has tripped for <SITES>",
+            "Something is deleting objects in many Sites: {{ breaker }}\n\nRunbook: docs/runbooks/breaker.md",
         ),
         MessageEvent::DeliveryFailing => (
             "{% if wrong %}Notifier {{ name }} cannot deliver messages{% else %}Resolved: Notifier {{ name }}{% endif %}",
@@ -287,11 +290,12 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
         }
         MessageEvent::BackupsOverdue
         | MessageEvent::BackupsUnscheduled
-        | MessageEvent::LossDetected => {
+        | MessageEvent::LossDetected
+        | MessageEvent::BreakerTripped => {
             let site = json!({ "name": "acme", "tenant": "Acme Corp", "message": "the cause" });
             let mut fields = json!({ "count": 1, "sites": [site], "more": 0 });
-            if event == MessageEvent::LossDetected {
-                fields["breaker"] = json!(null);
+            if event == MessageEvent::BreakerTripped {
+                fields["breaker"] = json!("the cause");
             }
             fields
         }

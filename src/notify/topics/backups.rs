@@ -102,10 +102,7 @@ impl Affected {
         });
         let sites: Vec<Value> = sites.collect();
         let more = self.count - sites.len();
-        let mut fields = json!({ "count": self.count, "sites": sites, "more": more });
-        if self.event == MessageEvent::LossDetected {
-            fields["breaker"] = Value::Null;
-        }
+        let fields = json!({ "count": self.count, "sites": sites, "more": more });
         let number = history.count();
         let detail =
             if self.count > 0 { format!("{number} {fingerprint}") } else { number.to_string() };

@@ -1,6 +1,4 @@
 //! The notification about a trip of the circuit breaker. Pure.
-//!
-//! It is a `LossDetected` event with the usual fields, because the released list of events cannot grow.
 
 use serde_json::{Value, json};
 
@@ -32,8 +30,9 @@ pub fn topic(facts: &Facts) -> Option<Topic> {
 
 impl Tripped {
     pub fn pending(&self, history: History<'_>) -> Option<Notification> {
-        let event = MessageEvent::LossDetected;
-        (!history.has(event, &self.detail)).then(|| Notification {
+        let event = MessageEvent::BreakerTripped;
+        let was_sent = history.messages().iter().any(|sent| sent.detail == self.detail);
+        (!was_sent).then(|| Notification {
             detail: self.detail.clone(),
             ..Notification::new(event, self.fields.clone())
         })

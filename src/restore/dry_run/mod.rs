@@ -49,7 +49,9 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     let unreadable =
         if is_fleet { context.read_policies().await.unwrap_or_default() } else { vec![] };
     let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
-        Some(source) if source.is_listing() => list_entries(&context, source, &mut tally).await,
+        Some(source) if source.timeline.is_some() => {
+            list_entries(&context, source, &mut tally).await
+        }
         _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
     };
 

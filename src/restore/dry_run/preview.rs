@@ -12,7 +12,7 @@ use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
-use crate::kinds::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
+use crate::kinds::ObjectOutcome::{Create, Refuse, Remove, Restart, Revert, Run, Skip, Unchanged};
 use crate::kinds::{ClaimResult, ObjectOutcome, Reason, Site, names};
 use crate::restore::action::Action;
 use crate::restore::action::decide::{decide, is_deleting};
@@ -270,14 +270,14 @@ async fn report_verdict(
     Ok(())
 }
 
-/// Returns how a plan shows an action. The outcomes are a released list.
+/// Returns how a plan shows an action.
 fn shown(action: Action, note: &str) -> Verdict {
     match action {
         Action::Nothing => (Unchanged, String::new()),
         Action::Create => (Create, note.to_owned()),
         Action::Overwrite => (Revert, note.to_owned()),
-        Action::Remove => (ObjectOutcome::New, note.to_owned()),
-        Action::Restart => (Run, note.to_owned()),
+        Action::Remove => (Remove, note.to_owned()),
+        Action::Restart => (Restart, note.to_owned()),
         Action::Swap(what) => (Revert, what),
         Action::Keep(_, why) => (Skip, why),
         Action::Refuse(_, why) => (Refuse, why),
@@ -318,7 +318,7 @@ async fn report_follow_up(
     for pod in
         context.unready_pods(&Vec::from_iter(reverted.iter().chain(&created.restarted))).await?
     {
-        tally.mention(&pod.key, Run, "is not ready, and is replaced if it is outdated", false);
+        tally.mention(&pod.key, Restart, "is not ready, and is replaced if it is outdated", false);
     }
     Ok(())
 }

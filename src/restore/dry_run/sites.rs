@@ -23,9 +23,8 @@ pub struct SitePlans {
 
 impl SitePlans {
     pub fn add(&mut self, key: &ObjectKey, outcome: ObjectOutcome) {
-        use ObjectOutcome::{Create, New, Refuse, Revert, Run};
-        // A hook is no restart, and has its own warning.
-        if [Create, New, Refuse, Revert, Run].contains(&outcome) && key.kind != "Hook" {
+        use ObjectOutcome::{Create, Refuse, Remove, Restart, Revert};
+        if [Create, Refuse, Remove, Restart, Revert].contains(&outcome) {
             let (count, name) = self.current.entry((outcome, key.qualified_kind())).or_default();
             *count += 1;
             *name = (*count == 1).then(|| displayed(&key.name, MAX_NAME_BYTES));

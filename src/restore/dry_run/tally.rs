@@ -83,9 +83,10 @@ impl Tally {
 
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
         self.sites.iter_mut().for_each(|it| it.add(key, outcome));
-        if matches!(outcome, ObjectOutcome::Revert | ObjectOutcome::New) || warning && key.is_pvc()
+        if matches!(outcome, ObjectOutcome::Revert | ObjectOutcome::Remove)
+            || warning && key.is_pvc()
         {
-            let hash = Sha256::digest(format!("{key} {}", outcome == ObjectOutcome::New));
+            let hash = Sha256::digest(format!("{key} {}", outcome == ObjectOutcome::Remove));
             self.digest =
                 self.digest.wrapping_add(u64::from_be_bytes(std::array::from_fn(|at| hash[at])));
         }

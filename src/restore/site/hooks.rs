@@ -92,7 +92,7 @@ impl RestoreContext {
                 "{}; the restore continued because onError is Continue",
                 describe_hook(record)
             );
-            plan.notices.push(failure(&job.name, None, record.state.reason().into(), message));
+            plan.notices.push(failure(&job.name, None, record.state.reason(), message));
         }
         if recorded.hooks.iter().any(|record| record.state.is_error()) {
             let mut failures = vec![];

@@ -35,7 +35,7 @@ pub async fn load_choice(
 ) -> Option<Result<Choice, SourceError>> {
     // A report chooses its own backups.
     if restore.spec.report.is_some()
-        || restore.spec.source.recycle_bin.iter().any(|it| it.is_listing())
+        || restore.spec.source.recycle_bin.iter().any(|it| it.timeline.is_some())
     {
         return None;
     }

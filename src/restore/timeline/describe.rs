@@ -10,8 +10,8 @@ use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{
-    Burst, Command, FleetHealth, HealthState, Outage, Time, TimelineAction as Action,
-    TimelineEntry, TimelineGap, TimelineObjects, UndoFlags, UndoReport, Undone, names,
+    Command, HealthState, Time, TimelineAction as Action, TimelineEntry, TimelineGap,
+    TimelineObjects, UndoFlags, Undone, names,
 };
 use crate::restore::removal::is_removable_kind;
 
@@ -20,8 +20,6 @@ const MAX_SITES: usize = 1000;
 const MAX_NAMES: usize = 10;
 const MAX_GAPS: usize = 50;
 const MAX_REFUSAL_BYTES: usize = 600;
-/// The list of bursts has this many of the newest, and as many of the largest others.
-const MAX_BURSTS: usize = 5;
 
 /// What the gate would say to the undo of a part, by the hash of its first event.
 pub type Refusals = HashMap<u64, Refusal>;
@@ -38,8 +36,6 @@ pub struct Describer<'a> {
     pub refusals: &'a Refusals,
     /// Whether only some Sites were read, so that a command must name them.
     pub is_partial: bool,
-    /// The released list of bursts has no command that deletes anything.
-    pub offers_removal: bool,
     pub now: Time,
 }
 
@@ -74,17 +70,6 @@ pub fn command(entries: &[&Entry], site_ids: &[&str], offers_removal: bool) -> S
     };
     Command::UndoEntries { ids: ids.map(ToString::to_string).collect(), site_ids, flags }
         .to_string()
-}
-
-/// Returns the tenants that are down in the fields that 0.6.0 has released.
-pub fn outages(health: &FleetHealth, entries: &[&Entry]) -> Vec<Outage> {
-    let mut last_entries = HashMap::new();
-    for entry in entries.iter().filter(|it| !it.writer().is_reprieve()) {
-        let open = entry.parts.iter().filter(|it| undone(it.events.iter()) != Undone::Fully);
-        last_entries.extend(open.map(|it| (&it.site.name, entry.id())));
-    }
-
-    health.outages(|site| last_entries.get(site).map(ToString::to_string))
 }
 
 impl Describer<'_> {
@@ -137,46 +122,11 @@ impl Describer<'_> {
             serving_count: count(HealthState::Serving),
             objects: objects(entry),
             undone: undone(entry.events()),
-            command: command(&[entry], &named, self.offers_removal && !keeps_additions),
+            command: command(&[entry], &named, !keeps_additions),
             refusal,
             manager,
             restore,
         }
-    }
-
-    /// Returns the entries in the fields that `listBursts` has released.
-    pub fn bursts(&self, entries: &[&Entry]) -> UndoReport {
-        let [bursts, change_bursts] = [true, false].map(|deletes| {
-            let mut all = Vec::from_iter(
-                entries.iter().rev().filter(|it| it.has(Action::Deleted) == deletes),
-            );
-            if let Some(older) = all.get_mut(MAX_BURSTS..) {
-                older.sort_by_cached_key(|it| Reverse(it.events().count()));
-            }
-            all.truncate(2 * MAX_BURSTS);
-            all.sort_by_key(|it| (it.start(), it.parts[0].first().position));
-            Vec::from_iter(all.into_iter().map(|it| self.burst(it)))
-        });
-        let omitted = (entries.len() - bursts.len() - change_bursts.len()) as i64;
-        UndoReport { bursts, change_bursts, omitted, ..UndoReport::default() }
-    }
-
-    fn burst(&self, entry: &Entry) -> Burst {
-        let TimelineEntry {
-            start_time,
-            end_time,
-            ongoing,
-            site_count,
-            sites,
-            objects,
-            command,
-            ..
-        } = self.entry(entry);
-        let mut kinds = BTreeMap::new();
-        for it in objects.into_iter().filter(|it| it.action != Action::Added) {
-            *kinds.entry(it.kind).or_default() += it.count;
-        }
-        Burst { start_time, end_time, ongoing, site_count, sites, kinds, command }
     }
 }
 

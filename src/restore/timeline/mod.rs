@@ -7,7 +7,7 @@ pub(super) mod refusals;
 
 use kube::ResourceExt;
 
-use self::describe::{Describer, is_destructive};
+use self::describe::Describer;
 use self::read::{Found, Purpose, read};
 use super::undo::fleet::{Undo, find_sites, unavailable};
 use super::undo::notices;
@@ -98,8 +98,7 @@ pub async fn report(
     let mut entries = Vec::from_iter(
         found.entries.iter().filter(|it| !it.is_routine() && Some(it.end()) >= found.since),
     );
-    let down = describe::outages(&health, &entries);
-    entries.retain(|it| it.start() <= until && (!source.list_bursts || is_destructive(it)));
+    entries.retain(|it| it.start() <= until);
 
     let backups = match (&undo, &sites[..]) {
         (Some(undo), [site])
@@ -113,7 +112,6 @@ pub async fn report(
         states: &verdicts.iter().map(|(name, it)| (name, it.health.state)).collect(),
         refusals: &refusals,
         is_partial,
-        offers_removal: !source.list_bursts,
         now: ctx.now(),
     };
     let newest = describer.newest(&entries);
@@ -127,12 +125,9 @@ pub async fn report(
         gaps: describe::gaps(
             found.gaps.0.into_iter().filter(|(gap, _)| gap.from <= until).collect(),
         ),
-        down,
         backups,
     };
-    let bursts =
-        if source.list_bursts { describer.bursts(&entries) } else { UndoReport::default() };
-    Ok((UndoReport { timeline: Some(timeline), ..bursts }, choice))
+    Ok((UndoReport { timeline: Some(timeline), ..UndoReport::default() }, choice))
 }
 
 async fn list<'a>(

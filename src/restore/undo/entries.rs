@@ -11,7 +11,7 @@ use crate::journal::timeline::entries::{Entry, find};
 use crate::journal::timeline::parts::{MAX_PAUSE_SECONDS, Part};
 use crate::kinds::format::listed;
 use crate::kinds::{
-    Burst, EntryId, Reason, RestoreFailure, Site, Time, Timeline, TimelineAction, UndoSource,
+    EntryId, Reason, RestoreFailure, Site, Time, Timeline, TimelineAction, UndoSource,
 };
 use crate::restore::job::failure;
 use crate::restore::source::selection::{Choice, SourceError};
@@ -229,7 +229,7 @@ fn incomplete(id: EntryId, gap: &Gap, sites: &[std::sync::Arc<str>]) -> RestoreF
     let why = format!(
         "entry {id} may lack events between {from} and {to} in {}, because {cause}. To see what backups have for that time, run `{} --until {to} --dry-run`",
         listed(&Vec::from_iter(sites.iter().map(ToString::to_string)), MAX_NAMED),
-        Burst::open_command(*from),
+        format_args!("kubectl reprieve undo --since {from}"),
     );
     failure("", None, Reason::JournalGap, why)
 }

@@ -58,7 +58,6 @@ pub struct Inputs {
 
 /// Options for [`Sandbox::start_with_real_node`](crate::sandbox::Sandbox::start_with_real_node).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RealNode {
     /// A checkout of Reprieve, for `tools/` and the Helm chart. Defaults to the directory that this
     /// library was built from.

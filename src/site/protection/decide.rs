@@ -173,8 +173,7 @@ pub fn losses(site: &Site, status: &mut SiteStatus, now: Time) {
         }
         None => status.conditions.unset(ConditionType::DataRestored),
     }
-    let held =
-        status.held_backups.last().map(|held| (held.reason().into(), site.describe_held(held)));
+    let held = status.held_backups.last().map(|held| (held.reason(), site.describe_held(held)));
     let held = held.as_ref().map(|(reason, message)| (*reason, message.as_str()));
     status.conditions.set_abnormal(ConditionType::LossDetected, held, generation, now);
 }

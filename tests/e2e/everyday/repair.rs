@@ -69,7 +69,7 @@ async fn previews_and_reverts_without_surprises() {
     admin.kubectl(r#"patch -n acme cm flags -p {"data":{"beta":"on"}}"#).expect_ok();
     admin.kubectl("create configmap newer -n acme").expect_ok();
     // This list waits until the journal has written those deletions and changes to the store.
-    office.run("oncall", "undo --changes", 0, &[]);
+    office.run("oncall", "timeline", 0, &[]);
     let (objects, files) = (office.snapshot("acme").await, office.stored(""));
 
     office.follow("oncall", PAGE, "kubectl reprieve backup ls");

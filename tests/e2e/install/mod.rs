@@ -459,7 +459,6 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_INITIAL_POLICY",
         "REPRIEVE_MOVER_SETTINGS",
         "REPRIEVE_DATA_MOVERS",
-        "REPRIEVE_RESTIC",
         "REPRIEVE_PAGES_URL",
         "REPRIEVE_PAGES_ADDRESS",
         "REPRIEVE_LISTEN",

@@ -164,7 +164,7 @@ pub fn full(kind: &str) -> Value {
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
             "atTime": time,
-            "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "listBursts": true, "ids": ["site-1"],
+            "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "ids": ["site-1"],
                 "entries": ["7f3a9c2k"], "confirm": "1-a", "removeAdded": true, "timeline": "All"},
             "drill": drill(),
         });
@@ -412,13 +412,6 @@ pub fn rules() -> Vec<Case> {
             &["removeAdded requires"],
             json!({"/spec/source": {"recycleBin": {"entries": ["7f3a9c2k"], "removeAdded": true}}}),
             json!({"/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "removeAdded": true}}}),
-        ),
-        create(
-            "Restore",
-            ".spec",
-            &["listBursts requires"],
-            json!({"/spec/dryRun": true, "/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "listBursts": true}}}),
-            json!({"/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "listBursts": true}}}),
         ),
         create(
             "Restore",

@@ -170,26 +170,6 @@ fn null_fields_are_read_as_unset() {
     }
 }
 
-/// A released program must read objects that have the newest fields.
-#[test]
-fn the_public_types_read_objects_with_every_field() {
-    use reprieve::api;
-    fn read<K: DeserializeOwned + Serialize>(kind: &str) {
-        let object = full(kind);
-        let read = serde_json::from_value::<K>(object.clone());
-        let read = json!(read.unwrap_or_else(|error| panic!("{error}: {object}")));
-        assert_eq!(read["metadata"]["name"], object["metadata"]["name"], "{kind}");
-    }
-    read::<api::Site>("Site");
-    read::<api::App>("App");
-    read::<api::DeletionRequest>("DeletionRequest");
-    read::<api::DeletionPolicy>("DeletionPolicy");
-    read::<api::Backup>("Backup");
-    read::<api::Restore>("Restore");
-    read::<api::RestoreDrill>("RestoreDrill");
-    read::<api::Notifier>("Notifier");
-}
-
 #[tokio::test]
 async fn accepts_valid_objects_and_rejects_invalid_ones() {
     let options = Options { nodes: 1, ..Options::new(crate::support::user::REPRIEVE) };

@@ -61,18 +61,19 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
     office.wait_for_site("other", "Active");
     for (user, command) in [
         ("lawyer", "legal-hold acme --reason=case"),
-        ("oncall", "undo --site=acme"),
+        ("oncall", "timeline acme"),
         ("oncall", "explain acme"),
         ("oncall", "restore site acme --yes"),
         ("alice", "request site acme --reason=ended --yes"),
     ] {
         office.run(user, command, 1, &["site/acme or id/site-1", "site/other or id/acme"]);
     }
-    office.run("oncall", "undo --site=site/site-1", 1, &["no Site has the name"]);
+    office.run("oncall", "undo --since=1h --site=site/site-1", 1, &["no Site has the name"]);
     office.kubectl("create secret generic db -n other --from-literal=password=of-other");
     office.kubectl("delete secret db -n other");
-    let listed = office.json("oncall", "undo --site=id/acme");
-    let command = text(&listed["undo"]["bursts"][0]["command"]).replace("kubectl reprieve ", "");
+    let listed = office.json("oncall", "timeline id/acme");
+    let newest = listed["entries"].as_array().and_then(|all| all.last()).expect("an entry");
+    let command = text(&newest["command"]).replace("kubectl reprieve ", "");
     office.run("oncall", &format!("{command} --yes"), 0, &[]);
     assert_eq!(office.password_in("other"), "of-other");
 }

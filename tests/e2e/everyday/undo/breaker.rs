@@ -14,7 +14,7 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
         "create secret generic chat --type=reprieve.dev/notifier -n reprieve-system --from-literal=url={}",
         hooks.url("/chat")
     ));
-    let spec = json!({"audience": "Operators", "events": ["LossDetected"], "slack": {}, "secretRef": {"name": "chat"}});
+    let spec = json!({"audience": "Operators", "events": ["BreakerTripped"], "slack": {}, "secretRef": {"name": "chat"}});
     office.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Notifier", "metadata": {"name": "ops"}, "spec": spec})).expect_ok();
     office.kubectl("create clusterrole editor --verb=get,patch --resource=deletionpolicies");
     let editor = User::with_role(&office.sandbox, "ed", "editor");

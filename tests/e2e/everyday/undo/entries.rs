@@ -304,5 +304,5 @@ async fn a_replayed_revocation_stays_and_status_leads_to_the_accident() {
             office.has("deployment shop -n acme") && !office.has("rolebinding contractor -n acme")
         );
     }
-    assert_eq!(office.json("oncall", "status")["down"], json!([]));
+    assert_eq!(office.json("oncall", "status")["health"]["tenants"], json!([]));
 }

@@ -17,7 +17,7 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
         return;
     };
     office.set_breaker(r#"{"sites":2}"#);
-    office.run("oncall", "undo", 0, &["The journal has no entry"]);
+    office.run("oncall", "undo", 2, &["--since"]);
     office.run("oncall", "undo --yes", 2, &["--since"]);
     office.run("oncall", "undo --since=30M", 2, &["minutes or months"]);
     office.run("oncall", "undo --since=1m --until=2m --yes", 3, &["is earlier than --since"]);
@@ -41,13 +41,16 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
             retire("dune", "unused");
         }
     }
-    office.run("oncall", "undo", 0, &["may not be over"]);
+    office.run("oncall", "timeline -o wide", 0, &["may not be over"]);
 
     let entries = office.entries(|it| it["manager"].is_null() && it["siteCount"] == 3);
     let undo = office.breaker_command(&entries[1..]);
     assert_eq!(undo, super::entries::undo_all(&entries[1..]));
     office.run("auditor", "status", 0, &["3 Sites lost", &undo]);
-    eprintln!("{}", office.run("oncall", "undo", 0, &["3 RoleBinding", "1 Site: dune", &undo]));
+    eprintln!(
+        "{}",
+        office.run("oncall", "timeline -o wide", 0, &["3 RoleBinding", "1 Site: dune", &undo])
+    );
 
     // The deleted access is an entry of its own, which on-call adds.
     let undo = super::entries::undo_all(&entries);

@@ -23,7 +23,7 @@ async fn the_listed_command_leaves_a_database_alone_that_replaces_a_replica() {
     healthy.wait_until_healthy();
     let before = volumes();
 
-    let list = damaged.reprieve("undo", 0, &["in 1 Site: bolt"]);
+    let list = damaged.reprieve("timeline -o wide", 0, &["in 1 Site: bolt"]);
     let deletions = list.split("\n\n").filter(|it| it.contains("\n  deleted "));
     let commands = Vec::from_iter(
         deletions.flat_map(str::lines).filter_map(|it| it.strip_prefix("  kubectl reprieve ")),

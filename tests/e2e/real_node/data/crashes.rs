@@ -3,7 +3,6 @@
 use std::fs;
 
 use crate::support::install::install;
-use reprieve::sandbox::binaries;
 use serde_json::{Value, json};
 
 use super::{generation, store_only};
@@ -45,9 +44,7 @@ async fn no_crash_loses_data_or_leaks_a_mover() {
     // The restore must need a mover.
     stage.set_bin(0);
     install_gateway(&stage);
-    // This released flag has no effect, and must still be accepted.
-    let restic = format!("--restic={}", binaries::restic().expect("restic").display());
-    let args = [r#"--mover-settings={"image":"reprieve:sandbox"}"#, &restic];
+    let args = [r#"--mover-settings={"image":"reprieve:sandbox"}"#];
     let start = async || stage.sandbox.start_operator(&args).await.expect("start the operator");
     let operator = start().await;
     stage.create_site("acme", &store_only());

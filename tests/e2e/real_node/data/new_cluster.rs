@@ -58,7 +58,7 @@ async fn each_site_gets_its_newest_complete_backup_up_to_the_time() {
     old.admin.kubectl("delete rolebinding former -n whole").expect_ok();
     old.admin.kubectl("label configmap settings -n whole plan=gold").expect_ok();
     write_and_back_up(&["whole"], "3");
-    old.restorer.expect_line("undo", 0, &["RoleBinding", "ConfigMap"]);
+    old.restorer.expect_line("timeline -o wide", 0, &["RoleBinding", "ConfigMap"]);
 
     let archive = old.bucket().join(text(&second[0]["status"]["location"]));
     drop(old);

@@ -75,8 +75,7 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
     kubectl("exec -n dune deployment/shop -- rm /files/orders");
     kubectl("delete pods -A -l track=stable");
     eventually("the outage", || {
-        let down = timeline(stage)["down"].take();
-        elements(&down).iter().map(|it| text(&it["site"])).eq(SITES[..4].iter().copied())
+        down(&timeline(stage)).iter().map(|it| text(&it["site"])).eq(SITES[..4].iter().copied())
             && answers(stage, "bolt").contains("staging")
     });
 
@@ -86,7 +85,8 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
     let mut commands = Vec::from_iter(
         accidents.map(|it| text(&it["command"]).replace("kubectl reprieve ", "") + " --yes"),
     );
-    commands.extend(printed_commands(text(&found["down"][3]["advice"])));
+    commands
+        .extend(printed_commands(&format!("`{}`", text(&down(&found)[3]["nextStep"]["command"]))));
 
     for _ in 0..2 {
         for command in &commands {
@@ -96,5 +96,9 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
         eventually("the last shop", || !answers(stage, "dune").contains("failed"));
         assert_eq!(SITES.map(|site| answers(stage, site)), expected);
     }
-    assert_eq!(timeline(stage)["down"], json!([]));
+    assert_eq!(json!(down(&timeline(stage))), json!([]));
+}
+
+fn down(timeline: &Value) -> Vec<&Value> {
+    elements(&timeline["health"]["tenants"]).iter().filter(|it| it["state"] == "Down").collect()
 }

@@ -116,7 +116,9 @@ fn is_planned(plan: &Value, write: &AuditRecord) -> bool {
         }
         None => object.strip_suffix(&path).is_some_and(is_its_kind),
     };
-    let is_write = |it: &&Value| ["Create", "Revert", "New", "Run"].contains(&text(&it["outcome"]));
+    let is_write = |it: &&Value| {
+        ["Create", "Revert", "Remove", "Restart", "Run"].contains(&text(&it["outcome"]))
+    };
 
     let mut rows = vec![];
     for it in elements(&plan["report"]["objects"]).iter().filter(is_write) {
