@@ -76,7 +76,7 @@ async fn main() -> Result<()> {
 async fn cluster(args: &Args) -> Result<Sandbox> {
     let sandbox = Sandbox::start(Options::new(&args.operator)).await?;
     sandbox.install().await?;
-    sandbox.turn_on_recycle_bin().await?;
+    sandbox.keep_backups_for_a_year().await?;
     Ok(sandbox)
 }
 

@@ -300,19 +300,21 @@ spec:
               backupOnChange:
                 description: |-
                   Takes an additional backup of each Site whose Kubernetes objects have changed. Changed files in
-                  volumes are not detected, and need a schedule. Removing it or raising its interval weakens the
-                  policy. Example: `{"intervalSeconds": 3600}`.
+                  volumes are not detected, and need a schedule. It is on unless `intervalSeconds` is 0.
                 nullable: true
                 properties:
                   intervalSeconds:
-                    description: >-
-                      How long a changed Site waits after its last backup, in seconds, from 60 to
-                      86400. Defaults to 3600.
+                    description: |-
+                      How long a changed Site waits after its last backup, in seconds, from 60 to 86400. 0 turns these backups off.
+                      Defaults to 3600.
                     format: int64
                     maximum: 86400.0
-                    minimum: 60.0
+                    minimum: 0.0
                     nullable: true
                     type: integer
+                    x-kubernetes-validations:
+                    - message: intervalSeconds must be at least 60, or 0 for no backups on change
+                      rule: self == 0 || self >= 60
                 type: object
               blastRadius:
                 description: Limits on the number of entities that can be deleted.
@@ -415,7 +417,7 @@ spec:
                 description: |-
                   If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
                   Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
-                  It has no effect without the chart value `data.enabled`. Defaults to false.
+                  It has no effect without the chart value `data.enabled`. Defaults to true.
                 nullable: true
                 type: boolean
               environment:
@@ -516,7 +518,7 @@ spec:
               protectCrds:
                 description: |-
                   If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
-                  the policy `default`. Defaults to false.
+                  the policy `default`. Defaults to true.
                 nullable: true
                 type: boolean
               quarantine:
@@ -570,13 +572,15 @@ spec:
                     type: integer
                 type: object
               recycleBin:
-                description: "Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{\"keepSeconds\": 604800}`."
+                description: >-
+                  Keeps the volumes of deleted PVCs, and the earlier versions of objects. It is
+                  on unless `keepSeconds` is 0.
                 nullable: true
                 properties:
                   changes:
                     description: |-
                       Also keeps the previous version of each changed object, including old Secrets, so that an undo
-                      can reverse an overwrite. Defaults to false.
+                      can reverse an overwrite. Defaults to true.
                     nullable: true
                     type: boolean
                   excludeKinds:

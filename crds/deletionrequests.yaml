@@ -1075,20 +1075,20 @@ spec:
                                 type: boolean
                             type: object
                           backupOnChange:
+                            default:
+                              intervalSeconds: 3600
                             description: |-
                               Takes an additional backup of each Site whose Kubernetes objects have changed. Changed files in
-                              volumes are not detected, and need a schedule. Removing it or raising its interval weakens the
-                              policy. Example: `{"intervalSeconds": 3600}`.
-                            nullable: true
+                              volumes are not detected, and need a schedule. It is on unless `intervalSeconds` is 0.
                             properties:
                               intervalSeconds:
                                 default: 3600
-                                description: >-
-                                  How long a changed Site waits after its last backup, in seconds, from 60 to
-                                  86400. Defaults to 3600.
+                                description: |-
+                                  How long a changed Site waits after its last backup, in seconds, from 60 to 86400. 0 turns these backups off.
+                                  Defaults to 3600.
                                 format: int64
                                 maximum: 86400.0
-                                minimum: 60.0
+                                minimum: 0.0
                                 type: integer
                             type: object
                           blastRadius:
@@ -1196,10 +1196,11 @@ spec:
                                 type: integer
                             type: object
                           copyVolumes:
+                            default: true
                             description: |-
                               If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
                               Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
-                              It has no effect without the chart value `data.enabled`. Defaults to false.
+                              It has no effect without the chart value `data.enabled`. Defaults to true.
                             type: boolean
                           environment:
                             description: |-
@@ -1290,9 +1291,10 @@ spec:
                                 type: integer
                             type: object
                           protectCrds:
+                            default: true
                             description: |-
                               If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
-                              the policy `default`. Defaults to false.
+                              the policy `default`. Defaults to true.
                             type: boolean
                           quarantine:
                             default: ScaleDown
@@ -1347,13 +1349,18 @@ spec:
                                 type: integer
                             type: object
                           recycleBin:
-                            description: "Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{\"keepSeconds\": 604800}`."
-                            nullable: true
+                            default:
+                              changes: true
+                              keepSeconds: 604800
+                            description: >-
+                              Keeps the volumes of deleted PVCs, and the earlier versions of objects. It is
+                              on unless `keepSeconds` is 0.
                             properties:
                               changes:
+                                default: true
                                 description: |-
                                   Also keeps the previous version of each changed object, including old Secrets, so that an undo
-                                  can reverse an overwrite. Defaults to false.
+                                  can reverse an overwrite. Defaults to true.
                                 type: boolean
                               excludeKinds:
                                 description: |-

@@ -78,8 +78,8 @@ spec:
             properties:
               backup:
                 description: |-
-                  The backup schedule and how long backups are kept. If unset, the Site is backed up only on
-                  demand or for a DeletionRequest.
+                  The backup schedule and how long backups are kept. If unset, the Site is backed up daily. Those
+                  backups are kept for 30 days, and other backups until their `keepUntilTime`.
                 nullable: true
                 properties:
                   keepSeconds:
@@ -95,7 +95,7 @@ spec:
                     description: |-
                       The schedule in cron format (minute, hour, day of month, month, day of week), or a macro
                       such as `@daily`. Each Site starts after a fixed delay of at most a tenth of the interval
-                      and at most 30 minutes. Example: `0 3 * * *`.
+                      and at most 30 minutes. `none` turns scheduled backups off. Example: `0 3 * * *`.
                     maxLength: 253
                     minLength: 1
                     type: string

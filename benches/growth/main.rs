@@ -132,7 +132,7 @@ impl Bench {
     async fn cluster(&self) -> Result<Sandbox> {
         let sandbox = Sandbox::start(Options::new(&self.args.operator)).await?;
         sandbox.install().await?;
-        sandbox.turn_on_recycle_bin().await?;
+        sandbox.keep_backups_for_a_year().await?;
         Ok(sandbox)
     }
 

@@ -74,7 +74,7 @@ async fn main() -> Result<()> {
 async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
     let sandbox = Sandbox::start(Options::new(binary)).await?;
     sandbox.install().await?;
-    sandbox.turn_on_recycle_bin().await?;
+    sandbox.keep_backups_for_a_year().await?;
     create_fleet(&sandbox.admin(), sites, objects, None).await?;
     until_settled(&sandbox.admin(), sites).await?;
     let operator = sandbox.start_operator(&[]).await?;

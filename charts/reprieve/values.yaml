@@ -26,26 +26,10 @@ store:
     storageClass: ""
 
 policy:
-  # Let the operator create the DeletionPolicy `default` if it is missing at startup. Neither the
-  # operator nor Helm changes an existing policy, so edit it with kubectl.
-  create: false
-  # The spec of that policy, unless the backup store has an earlier one. The guard refuses a spec
-  # that is weaker than the built-in policy, or that has `alerts`.
-  spec:
-    environment: Production
-    recycleBin:
-      changes: true
-      keepSeconds: 604800
-    protectCrds: true
-    copyVolumes: true
-    backupOnChange:
-      intervalSeconds: 3600
-    keepBackups:
-      days: 7
-      weeks: 4
-      months: 12
-    breaker:
-      mode: Alert
+  # Fields for the DeletionPolicy `default`, which the operator creates if it is missing at startup. An
+  # earlier policy in the backup store comes first. The fields can only add to the built-in policy, so set
+  # `alerts` and anything weaker with kubectl. Helm never changes an existing policy.
+  spec: {}
 
 keys:
   # A Secret whose entries are mounted in `/etc/reprieve/keys`, for the settings

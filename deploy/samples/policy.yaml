@@ -22,18 +22,8 @@ spec:
   quorum:
     approvals: 2
     overrideApprovals: 3
-  # The volume of a deleted PVC is kept for seven days.
-  recycleBin:
-    keepSeconds: 604800
-    # The previous versions of changed objects are kept too, including Secrets.
-    changes: true
-  # Backups copy the files of PVCs, if the chart value data.enabled is set.
-  copyVolumes: true
-  # Changed objects are backed up within an hour, and some backups are kept for a year.
-  backupOnChange: {intervalSeconds: 3600}
+  # Some backups are kept for a year. The other protections are on without a field.
   keepBackups: {days: 7, weeks: 4, months: 12}
-  # A CRD cannot be deleted while a Site has objects of it.
-  protectCrds: true
   # Alert when deletions damage five Sites within ten minutes.
   breaker:
     mode: Alert

@@ -154,16 +154,14 @@ pub fn site(
     let mut spec = json!({
         "id": id, "tenant": { "name": tenant }, "policyRef": { "name": rules.policy },
     });
-    if let Some(schedule) = rules.rule.backup_schedule() {
-        let keep = rules.rule.keep_seconds.unwrap_or_else(default_keep_seconds);
-        spec["backup"] = json!({ "schedule": schedule, "keepSeconds": keep });
-    }
+    let keep = rules.rule.keep_seconds.unwrap_or_else(default_keep_seconds);
+    spec["backup"] = json!({ "schedule": rules.rule.backup_schedule(), "keepSeconds": keep });
     if namespace_names != [name] {
         spec["namespaces"] = json!(namespace_names);
     }
     let spec = serde_json::from_value(spec).map_err(|error| error.to_string())?;
     let mut site = Site::new(name, spec);
-    if let Some(first) = namespaces.first().filter(|_| site.spec.backup.is_some()) {
+    if let Some(first) = namespaces.first().filter(|_| site.spec.schedule().is_some()) {
         site.metadata.annotations =
             Some([(names::ANNOTATION_FIRST_BACKUP.to_owned(), first.uid.clone())].into());
     }
@@ -329,7 +327,7 @@ mod tests {
         let mut rules = rules();
         rules.rule.schedule = Some("None".into());
         let plan = plan(&rules, vec![candidate("a", &[])], &Known::default());
-        assert!(plan.create[0].0.spec.backup.is_none(), "{plan:?}");
+        assert!(plan.create[0].0.spec.schedule().is_none(), "{plan:?}");
     }
 
     #[test]

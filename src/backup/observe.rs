@@ -69,7 +69,8 @@ pub async fn observe(
         Some(site) if !backup.has_ended() => data_options(&policy, site, &backup),
         _ => (false, false),
     };
-    let skips_unsupported = policy["spec"]["copyVolumes"] == true
+    let skips_unsupported = !backup.has_ended()
+        && policy["spec"]["copyVolumes"] != false
         && movers.is_some()
         && !stores_data
         && backup.safety_of().is_none();
@@ -89,7 +90,7 @@ pub async fn observe(
         takes_snapshots,
         stores_data: stores_data || skips_unsupported,
         skips_unsupported,
-        saves_changes: policy["spec"]["backupOnChange"].is_object(),
+        saves_changes: policy["spec"]["backupOnChange"]["intervalSeconds"] != 0,
         keep_backups: KeepBackups::deserialize(&policy["spec"]["keepBackups"]).unwrap_or_default(),
         has_earlier_backup: follows,
         owned,

@@ -2,6 +2,7 @@
 //! functions.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::LazyLock;
 
 use super::rows::ClaimRow;
 use super::rows::{Account, AppRow, BindingRow, NamespaceRow, SiteRow};
@@ -9,6 +10,7 @@ use super::table::{Change, Table};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::{DeletionPolicySpec, Site};
 
 #[derive(Debug, Default)]
@@ -62,9 +64,25 @@ impl Rows {
             && self.volumes.is_complete()
     }
 
+    /// Returns the policy with this name. The built-in one applies while `default` does not exist.
+    pub fn policy(&self, name: &str) -> Option<&DeletionPolicySpec> {
+        static BUILT_IN: LazyLock<DeletionPolicySpec> = LazyLock::new(DeletionPolicySpec::built_in);
+        match self.policies.get(name) {
+            None if name == DEFAULT_POLICY && self.policies.is_complete() => Some(&BUILT_IN),
+            live => live?.as_ref(),
+        }
+    }
+
+    /// Returns every policy that can apply, with its name.
+    pub fn policies_in_force(&self) -> impl Iterator<Item = (&str, &DeletionPolicySpec)> {
+        let others = self.policies.iter().map(|(name, _)| name.as_str());
+        let all = others.filter(|name| *name != DEFAULT_POLICY).chain([DEFAULT_POLICY]);
+        all.filter_map(|name| Some((name, self.policy(name)?)))
+    }
+
     /// Returns the window of a policy's recycle bin, if that is on.
     pub fn bin_seconds(&self, policy: &str) -> Option<i64> {
-        Some(self.policies.get(policy)?.as_ref()?.bin()?.keep_seconds)
+        Some(self.policy(policy)?.bin()?.keep_seconds)
     }
 
     pub fn holders(&self, id: &str) -> Vec<EntityRef> {

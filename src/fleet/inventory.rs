@@ -364,8 +364,8 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
 /// Returns the time between full rounds, which a short `backupOnChange.intervalSeconds` reduces.
 fn round_interval(fleet: &Fleet) -> Duration {
     let rows = fleet.rows();
-    let wanted = rows.policies.iter().filter_map(|(_, spec)| spec.as_ref()?.backup_on_change);
-    let intervals = wanted.map(|it| Duration::from_secs(it.interval_seconds.unsigned_abs()));
+    let wanted = rows.policies_in_force().filter_map(|(_, spec)| spec.backup_on_change.interval());
+    let intervals = wanted.map(|it| Duration::from_secs(it.unsigned_abs()));
     intervals.fold(FULL_ROUND_INTERVAL, Duration::min)
 }
 

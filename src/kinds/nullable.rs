@@ -31,6 +31,16 @@ pub fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
     given(deserializer).map(Option::unwrap_or_default)
 }
 
+/// The default of a protection.
+pub fn on() -> bool {
+    true
+}
+
+/// Deserializes a switch that is on unless it is `false`.
+pub fn or_on<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(given(deserializer)?.unwrap_or_else(on))
+}
+
 fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -83,8 +83,8 @@ pub struct SiteSpec {
     /// `default`.
     #[serde(default = "default_policy", deserialize_with = "policy")]
     pub policy_ref: ObjectRef,
-    /// The backup schedule and how long backups are kept. If unset, the Site is backed up only on
-    /// demand or for a DeletionRequest.
+    /// The backup schedule and how long backups are kept. If unset, the Site is backed up daily. Those
+    /// backups are kept for 30 days, and other backups until their `keepUntilTime`.
     #[serde(
         default,
         deserialize_with = "nullable::given",
@@ -163,7 +163,7 @@ pub struct StatusRule {
 pub struct BackupSchedule {
     /// The schedule in cron format (minute, hour, day of month, month, day of week), or a macro
     /// such as `@daily`. Each Site starts after a fixed delay of at most a tenth of the interval
-    /// and at most 30 minutes. Example: `0 3 * * *`.
+    /// and at most 30 minutes. `none` turns scheduled backups off. Example: `0 3 * * *`.
     #[schemars(length(min = 1, max = 253))]
     pub schedule: String,
     /// The IANA time zone of the schedule. Defaults to `Etc/UTC`. Example: `Europe/Berlin`.
@@ -180,7 +180,26 @@ pub struct BackupSchedule {
     pub keep_seconds: i64,
 }
 
+impl Default for BackupSchedule {
+    fn default() -> Self {
+        Self {
+            schedule: Self::DEFAULT.to_owned(),
+            time_zone: None,
+            suspend: false,
+            keep_seconds: default_keep_seconds(),
+        }
+    }
+}
+
 impl BackupSchedule {
+    /// The schedule of a Site that sets none.
+    pub const DEFAULT: &str = "@daily";
+
+    /// Whether this value of `schedule` turns scheduled backups off.
+    pub fn is_off(schedule: &str) -> bool {
+        schedule.trim().eq_ignore_ascii_case("none")
+    }
+
     /// Returns the schedule and its time zone for display.
     pub fn words(&self) -> String {
         let zone = self.time_zone.as_deref().unwrap_or("Etc/UTC");
@@ -230,6 +249,12 @@ fn policy<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectRef, D::Er
 }
 
 impl SiteSpec {
+    /// Returns the schedule in force, unless it is turned off. It may be suspended.
+    pub fn schedule(&self) -> Option<BackupSchedule> {
+        let backup = self.backup.clone().unwrap_or_default();
+        (!BackupSchedule::is_off(&backup.schedule)).then_some(backup)
+    }
+
     /// Returns whether `spec.claims` declares a PVC, given as `namespace/name`, as disposable.
     pub fn is_scratch(&self, claim: &str) -> bool {
         let (namespace, name) = claim.split_once('/').unwrap_or_default();

@@ -120,7 +120,7 @@ pub fn in_force(site: &Site, done: &Preserved) -> (Reason, String) {
     ] {
         gaps.extend((!all.is_empty()).then(|| format!("{what} {}", listed(&all, 10))));
     }
-    gaps.push(match site.spec.backup.as_ref().is_some_and(|it| !it.suspend) {
+    gaps.push(match site.spec.schedule().is_some_and(|it| !it.suspend) {
         true => "changes between backups".to_owned(),
         false => "later changes, because no backups are scheduled".to_owned(),
     });

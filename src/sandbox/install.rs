@@ -22,9 +22,9 @@ use super::wait::{WAIT_TIMEOUT, wait_until};
 use crate::cli::install;
 use crate::guard;
 use crate::journal::record;
-use crate::kinds::DeletionPolicy;
 use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::names::{OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER};
+use crate::kinds::{DeletionPolicy, Environment};
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
@@ -75,8 +75,19 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
 /// Waits until the guard is enforced, and applies the sandbox's default policy.
 pub(super) async fn finish(admin: &Client) -> Result<()> {
     wait_for_admission(admin).await?;
-    let applied = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await;
-    applied.context("cannot apply the default policy")
+
+    // A running operator creates a policy for production, and the environment is immutable.
+    let policies = Api::<DeletionPolicy>::all(admin.clone());
+    loop {
+        let Err(error) = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await else {
+            return Ok(());
+        };
+        let live = policies.get_opt(DEFAULT_POLICY).await?;
+        if live.is_none_or(|it| it.spec.environment != Environment::Production) {
+            return Err(error.context("cannot apply the default policy"));
+        }
+        policies.delete(DEFAULT_POLICY, &Default::default()).await?;
+    }
 }
 
 /// Requests a ServiceAccount token that is valid for ten years.
@@ -99,20 +110,14 @@ impl Sandbox {
         install_all(self).await
     }
 
-    /// Turns on the protections of `kubectl reprieve init`, as `cargo sandbox up` does. After an installation alone, a deleted
-    /// PVC loses its volume. Each Site decides whether its volumes are copied.
-    pub async fn turn_on_recycle_bin(&self) -> Result<()> {
-        let patch = Patch::Merge(json!({ "spec": {
-                "recycleBin": { "changes": true },
-                "protectCrds": true,
-                "breaker": {},
-                "backupOnChange": {},
-                "keepBackups": { "days": 7, "weeks": 4, "months": 12 },
-            } }));
+    /// Keeps daily, weekly and monthly backups, as an installation from `kubectl reprieve init` does.
+    pub async fn keep_backups_for_a_year(&self) -> Result<()> {
+        let tiers = json!({ "days": 7, "weeks": 4, "months": 12 });
+        let patch = Patch::Merge(json!({ "spec": { "keepBackups": tiers } }));
         let patched = Api::<DeletionPolicy>::all(self.admin())
             .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)
             .await;
-        patched.map(drop).context("cannot turn on the recycle bin")
+        patched.map(drop).context("cannot set the retention of backups")
     }
 
     /// Waits until a running operator records deletions, which begins some seconds after it is ready. Without a backup, an

@@ -247,7 +247,7 @@ fn unprotected(facts: &Facts) -> &'static str {
     let (spec, status) = (&facts.site.spec, facts.site.status.as_ref());
     match status.and_then(|status| status.last_backup.as_ref()) {
         Some(_) => "",
-        None if spec.backup.is_some() => {
+        None if spec.schedule().is_some() => {
             "; the Site has no verified backup yet, so it cannot be restored until the first one \
              completes"
         }

@@ -41,9 +41,8 @@ impl Loop for UsedCrds {
 
     async fn reconcile(&mut self) -> Result<Duration> {
         self.fleet.wait_for_sync().await;
-        // A missing policy changes nothing, because the cascade that is about to reach the CRDs may have taken it.
-        let policy = self.fleet.rows().policies.get(names::DEFAULT_POLICY).cloned().flatten();
-        let Some(is_on) = policy.map(|it| it.protect_crds) else { return Ok(TICK) };
+        let is_on = self.fleet.rows().policy(names::DEFAULT_POLICY).map(|it| it.protect_crds);
+        let Some(is_on) = is_on else { return Ok(TICK) };
         if !std::mem::replace(&mut self.was_on, is_on) && is_on {
             self.inventories.count_all();
         }

@@ -128,9 +128,6 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- if and (.Values.data).enabled (not (and .Values.data.gateway .Values.data.mover)) }}
 {{- fail "the defaults for data are missing. Use --reset-then-reuse-values instead of --reuse-values" }}
 {{- end }}
-{{- if and (.Values.policy).create (not .Values.policy.spec) }}
-{{- fail "policy.spec is missing. Use --reset-then-reuse-values instead of --reuse-values" }}
-{{- end }}
 {{- if and .Values.drill.data (not (.Values.data).enabled) }}
 {{- fail "drill.data requires data.enabled. Add --set data.enabled=true" }}
 {{- end }}
@@ -138,6 +135,9 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" .Release.Name $existing }}
 {{- if ne $release .Release.Name }}
 {{- fail (printf "Reprieve is already installed as release %s, and a cluster can have only one. To change it, run: helm upgrade %s" $release $release) }}
+{{- end }}
+{{- with (.Values.policy).spec }}
+{{- include "reprieve.policy.check" (dict "root" $ "spec" . "operator" $existing) }}
 {{- end }}
 {{- end }}
 

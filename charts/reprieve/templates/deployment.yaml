@@ -89,9 +89,9 @@ spec:
             - name: REPRIEVE_INITIAL_DRILL
               value: {{ include "reprieve.initialDrill" . | quote }}
             {{- end }}
-            {{- if (.Values.policy).create }}
+            {{- with (.Values.policy).spec }}
             - name: REPRIEVE_INITIAL_POLICY
-              value: {{ dict "metadata" (dict "name" "default") "spec" .Values.policy.spec | toJson | quote }}
+              value: {{ dict "metadata" (dict "name" "default") "spec" (mergeOverwrite (dict "environment" "Production") (deepCopy .)) | toJson | quote }}
             {{- end }}
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.env" . | nindent 12 }}

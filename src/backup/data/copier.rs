@@ -107,7 +107,7 @@ impl Copier<'_> {
 
     /// Returns the number of parts for the regular checks. It stays the same while the schedule does.
     fn parts(&self) -> u32 {
-        let Some(backup) = &self.site.spec.backup else { return PARTS };
+        let Some(backup) = &self.site.spec.schedule() else { return PARTS };
         let schedule =
             Schedule::new("spec.backup", &backup.schedule, backup.time_zone.as_deref(), None);
         let created = self.site.metadata.creation_timestamp.as_ref().map(Time::from);

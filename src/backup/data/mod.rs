@@ -28,7 +28,7 @@ use crate::hooks::dump::{Dump, Task};
 use crate::kinds::{
     BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
 };
-use crate::kinds::{Site, Time, default_keep_seconds};
+use crate::kinds::{BackupPurpose, Site, Time, default_keep_seconds};
 use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
 
 #[derive(Clone, Copy)]
@@ -52,8 +52,9 @@ fn repository(facts: &Facts) -> Repository {
 
 fn need(facts: &Facts, site: &Site, now: Time) -> Need {
     let (backup, keep) = (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
-    // The backups on change of a Site without a schedule share their generation too.
-    let keep = keep.or(backup.labels().get(names::LABEL_ON_CHANGE).map(|_| default_keep_seconds()));
+    // The automatic backups of a Site without `spec.backup` share their generation too.
+    let keep =
+        keep.or((backup.spec.purpose == BackupPurpose::Scheduled).then(default_keep_seconds));
     let keep = keep.map(|seconds| with_tiers(seconds, facts.keep_backups));
     let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
     Need::new(keep, backup.spec.keep_until_time, &group.unwrap_or_default(), now)

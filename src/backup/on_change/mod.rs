@@ -114,20 +114,22 @@ impl OnChange {
 
     /// Returns `None` while the Backups are being listed.
     fn decide_all(&mut self, now: Time) -> Option<Vec<(String, Decision)>> {
-        let policies: HashMap<_, _> = (self.fleet.rows().policies.iter())
-            .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.backup_on_change?)))
+        let policies: HashMap<_, _> = (self.fleet.rows().policies_in_force())
+            .filter_map(|(name, spec)| Some((name.to_owned(), spec.backup_on_change.interval()?)))
             .collect();
         let backups = Some(self.ctx.backups.lock()).filter(|it| it.is_complete())?;
         let busy = backups.busy_sites();
 
         let mut decisions = vec![];
         for site in self.fleet.sites().iter().flat_map(|site| &site.0) {
-            let Some(policy) = policies.get(&site.spec.policy_ref.name) else { continue };
+            let Some(&interval_seconds) = policies.get(&site.spec.policy_ref.name) else {
+                continue;
+            };
             let name = site.name_any();
             let scans = self.scans.get_mut(&name);
             let facts = Facts {
                 site,
-                interval_seconds: policy.interval_seconds,
+                interval_seconds,
                 backups: backups.ended(&name),
                 has_open_backup: busy.contains(name.as_str()),
                 scan: scans.as_ref().and_then(|it| it.last),

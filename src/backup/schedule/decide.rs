@@ -30,7 +30,7 @@ pub struct Decision {
 }
 
 pub fn decide(site: &Site, now: Time) -> Decision {
-    let Some(spec) = &site.spec.backup else {
+    let Some(spec) = &site.spec.schedule() else {
         return Decision { due: None, condition: None, next: None };
     };
     let not_due = |value, reason, message: String, next| Decision {

@@ -188,6 +188,8 @@ fn pauses_while_the_site_is_not_active() {
     assert_eq!(reason(&decide(&suspended, now)), "Suspended");
     let mut none = suspended;
     none.spec.backup = None;
+    assert!(decide(&none, now).condition.unwrap().2.contains("@daily"));
+    none.spec.backup = Some(BackupSchedule { schedule: "none".into(), ..Default::default() });
     assert_eq!(decide(&none, now), Decision { due: None, condition: None, next: None });
 }
 

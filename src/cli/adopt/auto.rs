@@ -122,8 +122,8 @@ async fn policy(client: &Client, name: &str) -> Result<DeletionPolicy> {
         }
         if name != names::DEFAULT_POLICY || started.elapsed() > OPERATOR_TIMEOUT {
             bail!(
-                "DeletionPolicy {name} does not exist, and --auto saves its rule there. See \
-                 docs/reference/install-manually.md#create-the-default-policy"
+                "DeletionPolicy {name} does not exist, and --auto saves its rule there. Create it \
+                 from deploy/samples/policy.yaml"
             );
         }
         tokio::time::sleep(POLL).await;

@@ -18,7 +18,7 @@ use crate::cli::permissions::require;
 use crate::cli::terminal::{confirm, listen_for_interrupts};
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::{counted, quoted};
-use crate::kinds::{AdoptionRule, DeletionPolicy, DeletionPolicySpec, Site, names};
+use crate::kinds::{AdoptionRule, BackupSchedule, DeletionPolicy, DeletionPolicySpec, Site, names};
 
 /// Arguments of `reprieve adopt`.
 #[derive(Debug, clap::Args)]
@@ -43,7 +43,7 @@ pub struct Args {
     #[arg(long, value_name = "KEY")]
     contacts_from: Option<String>,
     /// The backup schedule of the Sites, in cron syntax and UTC. Use `none` for no scheduled backups.
-    #[arg(long, value_name = "CRON", default_value = AdoptionRule::DEFAULT_SCHEDULE)]
+    #[arg(long, value_name = "CRON", default_value = BackupSchedule::DEFAULT)]
     schedule: String,
     /// How long the Sites keep every backup, such as `36h` or `30d`. Default: 1d if the DeletionPolicy
     /// keeps daily backups for a week or more, and otherwise 30d.
@@ -111,12 +111,11 @@ enum Format {
 /// # Errors
 /// The API server is unavailable or rejects a request.
 pub fn main(args: &Args) -> Result<ExitCode> {
-    match args.rule().backup_schedule() {
-        Some(schedule) => {
-            Schedule::new("--schedule: spec.backup", schedule, None, None)
-                .map_err(|e| anyhow!(e))?;
-        }
-        None => eprintln!("warning: these Sites get no scheduled backups (--schedule none)"),
+    if BackupSchedule::is_off(&args.schedule) {
+        eprintln!("warning: these Sites get no scheduled backups (--schedule none)");
+    } else {
+        Schedule::new("--schedule: spec.backup", &args.schedule, None, None)
+            .map_err(|e| anyhow!(e))?;
     }
     listen_for_interrupts()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -193,9 +192,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         return Ok(code);
     }
     let sites = counted(plan.create.len(), "Site");
-    if let Some(schedule) = args.rule().backup_schedule() {
-        println!("Backup schedule: {schedule}");
-    }
+    println!("Backup schedule: {}", args.rule().backup_schedule());
     let question = format!("Create {sites} in {server}?");
     if !args.yes && !tokio::task::spawn_blocking(move || confirm(&question)).await?? {
         println!("Nothing was changed. Add --yes to create {sites}.");

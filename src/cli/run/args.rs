@@ -101,10 +101,10 @@ pub struct Args {
     #[arg(long, env = "REPRIEVE_INITIAL_DRILL", value_name = "JSON", value_parser = initial::parse_drill)]
     pub(super) initial_drill: Option<Box<Initial>>,
 
-    /// A DeletionPolicy, as JSON, to create at startup if none has its name. The Helm chart sets
-    /// this with `policy.create`.
-    #[arg(long, env = "REPRIEVE_INITIAL_POLICY", value_name = "JSON", value_parser = initial::parse_policy)]
-    pub(super) initial_policy: Option<Box<Initial>>,
+    /// A DeletionPolicy, as JSON, to create at startup if none has its name. The operator is not ready if
+    /// the API server refuses it. The Helm chart sets this from `policy.spec`.
+    #[arg(long, env = "REPRIEVE_INITIAL_POLICY", value_name = "JSON", default_value = initial::BUILT_IN_POLICY, value_parser = initial::parse_policy)]
+    pub(super) initial_policy: Box<Initial>,
 
     /// How long standby operators wait after the leader's last renewal before they take over. Use
     /// whole seconds, such as 15s. Leader election cannot be disabled.

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use crate::cluster::{Metrics, Shutdown};
 
@@ -22,16 +23,36 @@ pub enum Stage {
 }
 
 #[derive(Clone, Debug)]
-pub struct Readiness(Arc<RwLock<Stage>>);
+pub struct Readiness {
+    stage: Arc<RwLock<Stage>>,
+    /// What the installation lacks. That fails a rollout, but does not keep the controllers from protecting tenants.
+    lacking: watch::Sender<Option<String>>,
+}
 
 impl Readiness {
     pub fn new(waits_for: &str) -> Self {
-        Self(Arc::new(RwLock::new(Stage::Waiting(waits_for.to_owned()))))
+        Self {
+            stage: Arc::new(RwLock::new(Stage::Waiting(waits_for.to_owned()))),
+            lacking: watch::Sender::new(Some("checking the installation".to_owned())),
+        }
+    }
+
+    /// Records what the installation lacks, and logs it if it changed.
+    pub fn set_lacking(&self, lacking: Option<String>) {
+        if self.lacking.send_replace(lacking.clone()) != lacking
+            && let Some(detail) = lacking
+        {
+            tracing::warn!("not ready: {detail}");
+        }
+    }
+
+    pub async fn wait_until_installed(&self) {
+        _ = self.lacking.subscribe().wait_for(Option::is_none).await;
     }
 
     /// Sets the stage, and logs it if it changed.
     pub fn set(&self, stage: Stage) {
-        let mut current = self.0.write();
+        let mut current = self.stage.write();
         if *current == stage {
             return;
         }
@@ -45,7 +66,11 @@ impl Readiness {
     }
 
     fn response(&self) -> (StatusCode, String) {
-        match &*self.0.read() {
+        let stage = match (self.stage.read().clone(), self.lacking.borrow().clone()) {
+            (Stage::Running | Stage::Standby(_), Some(lacking)) => Stage::Waiting(lacking),
+            (stage, _) => stage,
+        };
+        match stage {
             Stage::Running => (StatusCode::OK, "ok\n".to_owned()),
             Stage::Standby(detail) => (StatusCode::OK, format!("standby: {detail}\n")),
             Stage::Waiting(detail) => {

@@ -4,16 +4,19 @@
 use std::time::Duration;
 
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
-use kube::{Api, Resource};
+use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::health::Readiness;
 use crate::cluster::runtime::background::DONE;
 use crate::cluster::{Context, During, Error, Loop, Result, Shutdown, repeat};
 use crate::kinds::{DeletionPolicy, RestoreDrill, names};
 use crate::store::Store;
 
 const RETRY: Duration = Duration::from_secs(10);
+pub const BUILT_IN_POLICY: &str =
+    r#"{"metadata":{"name":"default"},"spec":{"environment":"Production"}}"#;
 
 /// An object to create if none has its name.
 #[derive(Clone, Debug)]
@@ -53,7 +56,34 @@ where
     Ok(Box::new(Initial { resource, name, object, manager }))
 }
 
-pub async fn create(ctx: Context, store: Store, missing: Vec<Initial>, down: Shutdown) {
+impl Initial {
+    /// Fails if the object is missing, and the API server would refuse to create it.
+    pub async fn check(&self, client: &Client) -> Result<()> {
+        let api = Api::<DynamicObject>::all_with(client.clone(), &self.resource);
+        let operation = format!("create {} {}", self.resource.kind, self.name);
+        if api.get_opt(&self.name).await.during(&operation)?.is_some() {
+            return Ok(());
+        }
+
+        let params = PatchParams::apply(self.manager).dry_run();
+        api.patch(&self.name, &params, &Patch::Apply(&self.object))
+            .await
+            .during(operation)
+            .map(drop)
+    }
+}
+
+pub async fn create(
+    ctx: Context,
+    store: Store,
+    missing: Vec<Initial>,
+    ready: Readiness,
+    down: Shutdown,
+) {
+    tokio::select! {
+        () = ready.wait_until_installed() => {}
+        () = down.clone().wait() => return,
+    }
     repeat(ctx.clone(), Creation { ctx, store, missing }, down).await;
 }
 

@@ -9,6 +9,7 @@ mod installation;
 mod keys_secret;
 pub(super) mod metrics;
 mod ownership;
+mod startup;
 mod tasks;
 
 use std::process::ExitCode;
@@ -115,10 +116,11 @@ async fn run(args: &Args) -> Result<ExitCode> {
             max_snapshots: args.max_snapshots,
             mover: args.mover_settings.clone(),
             data_movers: args.data_movers,
+            ready: ready.clone(),
             initial: args
                 .initial_drill
                 .iter()
-                .chain(&args.initial_policy)
+                .chain([&args.initial_policy])
                 .map(|it| Initial::clone(it))
                 .collect(),
         },
@@ -126,6 +128,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
         metrics,
         concurrency: args.concurrency,
         guard_mode: args.guard_mode,
+        unconfirmed: Some(Initial::clone(&args.initial_policy)),
         elector,
     };
     let mut operator = tokio::spawn(operator.work(down));
@@ -159,6 +162,8 @@ struct Operator {
     metrics: Arc<Metrics>,
     concurrency: u16,
     guard_mode: Mode,
+    /// The policy of the installation, until its check has started.
+    unconfirmed: Option<Initial>,
     elector: Elector,
 }
 
@@ -200,6 +205,9 @@ impl Operator {
 
     async fn next_term(&mut self) -> Term {
         self.wait_for_cluster().await;
+        if let Some(policy) = self.unconfirmed.take() {
+            tokio::spawn(startup::confirm(self.client.clone(), policy, self.ready.clone()));
+        }
         let Self { ready, server, .. } = self;
         self.elector
             .acquire(|attempt| {

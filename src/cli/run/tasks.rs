@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
+use super::health::Readiness;
 use super::initial::{self, Initial};
 use super::{installation, keys_secret, ownership};
 use crate::cluster::{Context, Shutdown, spawn_all, watch_guard};
@@ -32,6 +33,7 @@ pub struct Settings {
     pub mover: Option<Box<MoverSettings>>,
     pub data_movers: MoverCount,
     pub initial: Vec<Initial>,
+    pub ready: Readiness,
 }
 
 /// Runs until shutdown. Dropping the future stops all tasks.
@@ -61,7 +63,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         installation::run(ctx(), movers.is_some(), down()).boxed(),
         watch_guard(ctx(), down()).boxed(),
         keys_secret::label(ctx(), settings.keys_secret, down()).boxed(),
-        initial::create(ctx(), store(), settings.initial, down()).boxed(),
+        initial::create(ctx(), store(), settings.initial, settings.ready, down()).boxed(),
         check::run(ctx(), store(), down()).boxed(),
         // Sites and Apps.
         site::run(ctx(), store(), fleet(), controllers, inventories(), down()).boxed(),

@@ -1,5 +1,4 @@
-//! Warnings about edits that lower a protection. A denial would break manifests that earlier releases
-//! have accepted.
+//! Warnings about edits that lower a protection. Each has ordinary uses, so none is denied.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
 use crate::guard::object::GuardPolicy;

@@ -51,7 +51,7 @@ pub(super) fn weaken() -> GuardPolicy {
             Check {
                 what: "UPDATE that weakens a DeletionPolicy: a shorter retention window, higher \
                      limits, a smaller quorum, shorter backup retention, a higher or removed \
-                     maximum backup age, a smaller recycle bin, a removed entry of `externalKinds` or `adoption`, or any change to \
+                     maximum backup age, a protection that is turned off, a smaller recycle bin, a removed entry of `externalKinds` or `adoption`, or any change to \
                      `alerts` or to another requirement",
                 who: "users with the RBAC verb `weaken` on it",
                 allow: "request.operation != 'UPDATE' || variables.weaker.size() == 0

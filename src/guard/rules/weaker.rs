@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::literal::literal;
-use crate::kinds::RecycleBin;
 use crate::kinds::{Alerts, BackupOnChange, DeletionPolicySpec, KeepBackups};
 
 /// Spec fields in which a lower value weakens the policy.
@@ -22,6 +21,8 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "backup.storeData",
     "backup.dataBeforePurge",
     "waves.pauseSeconds",
+    "recycleBin.keepSeconds",
+    "recycleBin.changes",
     "protectCrds",
     "copyVolumes",
     "keepBackups.days",
@@ -46,14 +47,14 @@ const MAX_AGE: &str = "backup.maxAgeSeconds";
 const EXTERNAL_KINDS: &str = "externalKinds";
 const ADOPTION: &str = "adoption";
 
-/// An optional section. Removing it, shortening its window or excluding a class weakens the policy.
-const BIN: &str = "recycleBin";
+/// Lists of exceptions. Adding an entry weakens the policy.
+const EXCEPTIONS: [&str; 2] = ["recycleBin.excludeStorageClasses", "recycleBin.excludeKinds"];
 
 /// An optional section. Once it is on, any change weakens the policy.
 const BREAKER: &str = "breaker";
 
-/// An optional section. Removing it or raising its interval weakens the policy.
-const ON_CHANGE: &str = "backupOnChange";
+/// Raising this interval weakens the policy, and so does 0, which means never.
+const ON_CHANGE: &str = "backupOnChange.intervalSeconds";
 
 /// A section that is compared as a whole, after applying its defaults.
 const ALERTS: &str = "alerts";
@@ -82,17 +83,16 @@ pub(super) fn weaker() -> String {
         raised_or_removed(MAX_AGE),
         lost_entry(EXTERNAL_KINDS),
         lost_entry(ADOPTION),
-        smaller_bin(),
         changed_breaker(),
         rarer_backups(),
     ]);
+    terms.extend(EXCEPTIONS.map(gained_entry));
     // Collect the known fields and subsections of each section of the spec.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[
+    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&EXCEPTIONS).chain(&[
         MAX_AGE,
         EXTERNAL_KINDS,
         ADOPTION,
-        BIN,
         BREAKER,
         ON_CHANGE,
     ]) {
@@ -154,25 +154,15 @@ fn or_default(field: &str, default: impl std::fmt::Display) -> [String; 2] {
     [0, 1].map(|side| format!("({} ? dyn({default}) : {}.{field})", unset[side], SIDES[side]))
 }
 
-fn smaller_bin() -> String {
-    let [was_off, is_off] = unset(BIN);
-    let [kept, keeps] = or_default("recycleBin.keepSeconds", RecycleBin::DEFAULT_SECONDS);
-    let [recorded, records] = or_default("recycleBin.changes", false);
-    let [classes, kinds] = ["excludeStorageClasses", "excludeKinds"].map(|list| {
-        let [excluded, excludes] = or_default(&format!("{BIN}.{list}"), "[]");
-        format!("{excludes}.exists(c, !(c in {excluded}))")
-    });
-    format!(
-        "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {classes} || {kinds} || \
-         {recorded} == true && {records} != true) ? ['{BIN}'] : [])"
-    )
+/// Returns CEL for a list that contains the name of this list field if an entry was added.
+fn gained_entry(field: &str) -> String {
+    let [before, after] = or_default(field, "[]");
+    format!("({after}.exists(e, !(e in {before})) ? ['{field}'] : [])")
 }
 
 fn rarer_backups() -> String {
-    let [was_off, is_off] = unset(ON_CHANGE);
-    let default = BackupOnChange::default().interval_seconds;
-    let [before, after] = or_default("backupOnChange.intervalSeconds", default);
-    format!("(!({was_off}) && ({is_off} || {after} > {before}) ? ['{ON_CHANGE}'] : [])")
+    let [before, after] = or_default(ON_CHANGE, BackupOnChange::default().interval_seconds);
+    format!("({before} > 0 && ({after} == 0 || {after} > {before}) ? ['{ON_CHANGE}'] : [])")
 }
 
 fn changed_breaker() -> String {
@@ -220,8 +210,6 @@ mod tests {
     #[test]
     fn policy_fields_declare_their_weaker_direction() {
         let mut spec = DeletionPolicySpec::built_in();
-        spec.protect_crds = true;
-        spec.copy_volumes = true;
         spec.keep_backups = Some(KeepBackups::default());
         let backup = &mut spec.backup;
         (backup.snapshots, backup.store_data, backup.data_before_purge) = (true, true, true);

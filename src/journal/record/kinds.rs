@@ -83,19 +83,12 @@ impl Watches {
         let bins: std::collections::BTreeMap<_, _> = recorder
             .fleet
             .rows()
-            .policies
-            .iter()
-            .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.bin()?.clone())))
+            .policies_in_force()
+            .filter_map(|(name, spec)| Some((name.to_owned(), spec.bin()?.clone())))
             .collect();
         let has_bin = !bins.is_empty();
-        let has_breaker = recorder
-            .fleet
-            .rows()
-            .policies
-            .get(DEFAULT_POLICY)
-            .into_iter()
-            .flatten()
-            .any(|it| it.breaker().is_some());
+        let has_breaker =
+            recorder.fleet.rows().policy(DEFAULT_POLICY).is_some_and(|it| it.breaker().is_some());
         if !has_bin && !has_breaker {
             running.clear();
             *recorder.coverage.lock() = Default::default();

@@ -119,7 +119,7 @@ impl Recorder {
     /// Returns a record if the Site's recycle bin wants it, unless the Site is being purged or released.
     pub fn record_for(&self, site: &Site, key: ObjectKey, content: &'static str) -> Option<Record> {
         let rows = self.fleet.rows();
-        let settings = rows.policies.get(&site.spec.policy_ref.name)?.as_ref()?.bin()?;
+        let settings = rows.policy(&site.spec.policy_ref.name)?.bin()?;
         let deletion = site.status.as_ref().and_then(|it| it.deletion.as_ref());
         let is_wanted = (content == journal::JOURNAL || settings.changes)
             && settings.excluded_kinds().all(|kind| *kind != key.qualified_kind())

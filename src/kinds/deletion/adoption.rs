@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::site::BackupSchedule;
+
 /// Selects namespaces, and names the Sites that they become.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -41,12 +43,8 @@ pub struct AdoptionRule {
 }
 
 impl AdoptionRule {
-    /// The schedule of a rule that sets none.
-    pub const DEFAULT_SCHEDULE: &str = "@daily";
-
-    /// Returns the schedule of the Sites, unless they get no scheduled backups.
-    pub fn backup_schedule(&self) -> Option<&str> {
-        let schedule = self.schedule.as_deref().unwrap_or(Self::DEFAULT_SCHEDULE).trim();
-        (!schedule.eq_ignore_ascii_case("none")).then_some(schedule)
+    /// Returns the value for the Sites' `spec.backup.schedule`.
+    pub fn backup_schedule(&self) -> &str {
+        self.schedule.as_deref().unwrap_or(BackupSchedule::DEFAULT).trim()
     }
 }

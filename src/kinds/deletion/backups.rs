@@ -29,9 +29,21 @@ impl KeepBackups {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackupOnChange {
-    /// How long a changed Site waits after its last backup, in seconds, from 60 to 86400. Defaults to 3600.
-    #[schemars(range(min = 60, max = 86400))]
+    /// How long a changed Site waits after its last backup, in seconds, from 60 to 86400. 0 turns these backups off.
+    /// Defaults to 3600.
+    #[schemars(range(min = 0, max = 86400))]
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "self == 0 || self >= 60",
+        "message": "intervalSeconds must be at least 60, or 0 for no backups on change",
+    }]))]
     pub interval_seconds: i64,
+}
+
+impl BackupOnChange {
+    /// Returns the interval in seconds if these backups are on.
+    pub fn interval(self) -> Option<i64> {
+        (self.interval_seconds > 0).then_some(self.interval_seconds)
+    }
 }
 
 impl Default for BackupOnChange {

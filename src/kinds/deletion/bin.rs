@@ -16,8 +16,7 @@ pub struct RecycleBin {
     #[schemars(length(max = 32), inner(length(max = 253)), extend("x-kubernetes-list-type" = "set"))]
     pub exclude_storage_classes: Vec<String>,
     /// Also keeps the previous version of each changed object, including old Secrets, so that an undo
-    /// can reverse an overwrite. Defaults to false.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    /// can reverse an overwrite. Defaults to true.
     pub changes: bool,
     /// The kinds whose deletions and changes the journal does not record, as `Kind` or `Kind.group`,
     /// at most 32. Namespaces, PVCs and Apps are always recorded. Example: `["PolicyReport.wgpolicyk8s.io"]`.
@@ -46,7 +45,7 @@ impl Default for RecycleBin {
         Self {
             keep_seconds: Self::DEFAULT_SECONDS,
             exclude_storage_classes: vec![],
-            changes: false,
+            changes: true,
             exclude_kinds: vec![],
         }
     }

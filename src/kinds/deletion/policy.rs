@@ -122,20 +122,12 @@ pub struct DeletionPolicySpec {
     )]
     #[schemars(length(max = 32))]
     pub stateful_kinds: Vec<super::stateful::StatefulKind>,
-    /// Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{"keepSeconds": 604800}`.
-    #[serde(
-        default,
-        deserialize_with = "nullable::given",
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub recycle_bin: Option<RecycleBin>,
+    /// Keeps the volumes of deleted PVCs, and the earlier versions of objects. It is on unless `keepSeconds` is 0.
+    #[serde(default, deserialize_with = "nullable::or_default")]
+    pub recycle_bin: RecycleBin,
     /// If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
-    /// the policy `default`. Defaults to false.
-    #[serde(
-        default,
-        deserialize_with = "nullable::or_default",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
+    /// the policy `default`. Defaults to true.
+    #[serde(default = "nullable::on", deserialize_with = "nullable::or_on")]
     pub protect_crds: bool,
     /// Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
     /// unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
@@ -163,22 +155,13 @@ pub struct DeletionPolicySpec {
     )]
     pub keep_backups: Option<KeepBackups>,
     /// Takes an additional backup of each Site whose Kubernetes objects have changed. Changed files in
-    /// volumes are not detected, and need a schedule. Removing it or raising its interval weakens the
-    /// policy. Example: `{"intervalSeconds": 3600}`.
-    #[serde(
-        default,
-        deserialize_with = "nullable::given",
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub backup_on_change: Option<BackupOnChange>,
+    /// volumes are not detected, and need a schedule. It is on unless `intervalSeconds` is 0.
+    #[serde(default, deserialize_with = "nullable::or_default")]
+    pub backup_on_change: BackupOnChange,
     /// If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
     /// Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
-    /// It has no effect without the chart value `data.enabled`. Defaults to false.
-    #[serde(
-        default,
-        deserialize_with = "nullable::or_default",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
+    /// It has no effect without the chart value `data.enabled`. Defaults to true.
+    #[serde(default = "nullable::on", deserialize_with = "nullable::or_on")]
     pub copy_volumes: bool,
 }
 
@@ -531,19 +514,19 @@ impl DeletionPolicySpec {
             alerts: None,
             external_kinds: vec![],
             stateful_kinds: vec![],
-            recycle_bin: None,
-            protect_crds: false,
-            copy_volumes: false,
+            recycle_bin: RecycleBin::default(),
+            protect_crds: true,
+            copy_volumes: true,
             breaker: None,
             adoption: vec![],
             keep_backups: None,
-            backup_on_change: None,
+            backup_on_change: BackupOnChange::default(),
         }
     }
 
     /// Returns the settings of the recycle bin if it is on.
     pub fn bin(&self) -> Option<&RecycleBin> {
-        self.recycle_bin.as_ref().filter(|it| it.keep_seconds > 0)
+        Some(&self.recycle_bin).filter(|it| it.keep_seconds > 0)
     }
 
     /// Returns the settings of the circuit breaker if it is on.

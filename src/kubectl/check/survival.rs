@@ -73,7 +73,7 @@ fn remarks(setup: &Setup) -> Vec<String> {
     let copies = match setup.copies {
         Copies::On => None,
         Copies::Off => Some(format!(
-            "Volume copies are off. Set spec.copyVolumes in DeletionPolicy {policy}; see docs/backups.md#volume-data"
+            "Volume copies are off. Remove spec.copyVolumes from DeletionPolicy {policy}; see docs/backups.md#volume-data"
         )),
         Copies::NoMovers => {
             Some("Volume copies need a bucket, and the chart value data.enabled".to_owned())
@@ -89,7 +89,7 @@ fn remarks(setup: &Setup) -> Vec<String> {
         )),
     };
     let bin = (!setup.has_bin)
-        .then(|| format!("The recycle bin is off. Set spec.recycleBin in DeletionPolicy {policy}"));
+        .then(|| format!("The recycle bin is off. Remove spec.recycleBin.keepSeconds from DeletionPolicy {policy}"));
     let backups = (!setup.has_backups)
         .then(|| "Some Sites get no scheduled backups. Set or resume their spec.backup".to_owned());
     [copies, bin, backups].into_iter().flatten().collect()

@@ -148,7 +148,7 @@ impl Cluster {
             takes_snapshots: !is_excluded && (data.snapshots || policy.backup.snapshots),
             reads_live,
             has_bin: policy.bin().is_some(),
-            has_backups: site.is_none_or(|it| it.spec.backup.iter().any(|it| !it.suspend)),
+            has_backups: site.is_none_or(|it| it.spec.schedule().is_some_and(|it| !it.suspend)),
         };
         Protected { setup, site, volume }
     }

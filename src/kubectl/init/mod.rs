@@ -23,10 +23,11 @@ use crate::cli::text::printable;
 use crate::data::MoverSettings;
 use crate::kinds::format::counted;
 use crate::kinds::names::{DEFAULT_POLICY, GATEWAY, OPERATOR_NAMESPACE};
-use crate::kinds::{DeletionPolicy, RestoreDrill};
+use crate::kinds::{DeletionPolicy, KeepBackups, RestoreDrill};
 use crate::store::survey::{Sample, Survey};
 use crate::store::{Options, Store, StoreError};
 
+const LONG_RETENTION: KeepBackups = KeepBackups { days: 7, weeks: 4, months: 12 };
 const KEYS_MOUNT: &str = "/etc/reprieve/keys";
 
 #[derive(Debug, clap::Args)]
@@ -70,9 +71,8 @@ struct VolumeCopies {
 
 impl VolumeCopies {
     fn new(args: &Args) -> Self {
-        let has_movers = args.store.is_some();
-        let is_on = !args.no_volume_copies;
-        Self { has_movers, is_on, is_drilled: has_movers && is_on, keeps_last_snapshot: has_movers }
+        let is_on = args.store.is_some() && !args.no_volume_copies;
+        Self { has_movers: is_on, is_on, is_drilled: is_on, keeps_last_snapshot: is_on }
     }
 
     /// An installation keeps its settings.
@@ -80,7 +80,7 @@ impl VolumeCopies {
         let has_movers = cluster::has_deployment(session, GATEWAY).await?;
         let policies = session.list(|it: &DeletionPolicy| it.name_any() == DEFAULT_POLICY).await?;
         let drills = session.list(|it: &RestoreDrill| it.name_any() == "monthly").await?;
-        let is_on = policies.iter().any(|it| it.spec.copy_volumes);
+        let is_on = has_movers && policies.iter().all(|it| it.spec.copy_volumes);
         let is_drilled = has_movers && drills.first().map_or(is_on, |it| it.spec.data);
 
         let environment = cluster::operator_environment(session).await?;
@@ -107,12 +107,16 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     };
     if copies.is_on && args.no_volume_copies {
         bail!(
-            "--no-volume-copies cannot change an installation. Remove spec.copyVolumes from DeletionPolicy {DEFAULT_POLICY} instead"
+            "--no-volume-copies cannot change an installation. Set spec.copyVolumes of DeletionPolicy {DEFAULT_POLICY} to false instead"
         );
     }
 
     let mut survey = Survey::default();
     let mut values = values(args, &keys, copies)?;
+    // An existing policy keeps its own retention.
+    if !is_installed {
+        values["policy"] = json!({ "spec": { "keepBackups": LONG_RETENTION } });
+    }
     let mut new_settings = None;
     if let Some((url, provider)) = args.store.as_deref().zip(provider) {
         let wanted =
@@ -258,7 +262,6 @@ fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
             "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
         },
         "data": { "enabled": copies.has_movers, "keepLastSnapshot": copies.keeps_last_snapshot },
-        "policy": { "create": true, "spec": { "copyVolumes": copies.is_on } },
         "drill": { "enabled": !args.read_only, "data": copies.is_drilled },
     }))
 }

@@ -1,5 +1,5 @@
-//! The findings of `doctor` about the recycle bin and the guard for CRDs. One that is off is no failure, so that an
-//! upgrade does not change the exit code.
+//! The findings of `doctor` about the recycle bin and the guard for CRDs. One that is off is no failure, because
+//! somebody has chosen that.
 
 use std::collections::BTreeSet;
 
@@ -46,11 +46,9 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
         return bad(format!("the recycle bin does not protect {sites}: {first}"), RUNBOOK);
     }
 
-    let mut off: BTreeSet<_> =
-        facts.sites.iter().map(|it| it.spec.policy_ref.name.clone()).collect();
-    for policy in facts.policies.iter().filter(|it| it.spec.bin().is_some()) {
-        off.remove(&policy.name_any());
-    }
+    let used = BTreeSet::from_iter(facts.sites.iter().map(|it| &it.spec.policy_ref.name));
+    let off = facts.policies.iter().filter(|it| it.spec.bin().is_none()).map(|it| it.name_any());
+    let off = Vec::from_iter(off.filter(|name| used.contains(name)));
     if off.is_empty() {
         let loops = ["bin", "journal", "journal-position", "journal-watches"];
         return measured(failures, "the recycle bin is on for every Site", &loops);
@@ -58,9 +56,9 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
 
     let summary = format!(
         "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
-        listed(&Vec::from_iter(off), MAX_LISTED)
+        listed(&off, MAX_LISTED)
     );
-    let remedy = "Set spec.recycleBin in each policy. See docs/reference/retention.md#recycle-bin";
+    let remedy = "Remove spec.recycleBin.keepSeconds from each policy. See docs/reference/retention.md#recycle-bin";
     match facts.guard_mode {
         // Only the bin can reverse the deletions that this mode allows.
         Some(Mode::Warn) => bad(summary, remedy),
@@ -70,11 +68,11 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
 
 fn crd_guard(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
     let policy = facts.policies.iter().find(|it| it.name_any() == names::DEFAULT_POLICY);
-    if policy.is_some_and(|it| it.spec.protect_crds) {
+    if policy.is_none_or(|it| it.spec.protect_crds) {
         return measured(failures, "protectCrds is on", &["crd-guard", "inventory"]);
     }
     warning(
         "protectCrds is off, so deleting a CRD deletes its objects in all Sites".to_owned(),
-        "Set spec.protectCrds in the policy default. See docs/gitops.md",
+        "Remove spec.protectCrds from the policy default. See docs/gitops.md",
     )
 }

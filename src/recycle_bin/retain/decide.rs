@@ -6,6 +6,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::fleet::rows::{ClaimRow, NamespaceRow};
 use crate::kinds::legal_hold::GRACE_SECONDS;
+use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::{DeletionPolicySpec, Site};
 
 #[derive(Clone, Copy)]
@@ -27,7 +28,7 @@ pub enum Step {
     Unmark,
 }
 
-/// A missing Site or policy changes nothing, because the deletion that is about to reach the PVC may have taken it.
+/// A missing Site or policy changes no mark, because the deletion that is about to reach the PVC may have taken it.
 pub fn decide(facts: Facts<'_>) -> Option<Step> {
     let (volume, namespace, name) = (facts.volume, facts.namespace?, facts.volume.claim.as_ref()?);
     let claim =
@@ -44,7 +45,11 @@ pub fn decide(facts: Facts<'_>) -> Option<Step> {
     let is_left_out = claim.is_some_and(|it| it.is_ephemeral) && marked.is_none()
         || (site.spec.is_scratch(name) || site.spec.excludes(name)) && !is_held;
     let has_moved = marked.is_some() && volume.site_id.as_ref() != Some(&site.spec.id);
-    let policy = if is_held { facts.policy } else { Some(facts.policy?) };
+    let is_built_in =
+        facts.policy.is_none() && marked.is_none() && site.spec.policy_ref.name == DEFAULT_POLICY;
+    let built_in = is_built_in.then(DeletionPolicySpec::built_in);
+    let policy = facts.policy.or(built_in.as_ref());
+    let policy = if is_held { policy } else { Some(policy?) };
     let bin = policy
         .and_then(|it| it.bin())
         .filter(|it| !it.exclude_storage_classes.contains(&volume.class));
@@ -84,11 +89,11 @@ mod tests {
         let site: Site =
             serde_json::from_value(json!({"metadata": {"name": "acme"}, "spec": spec})).unwrap();
         let policy = |keep_seconds| DeletionPolicySpec {
-            recycle_bin: Some(RecycleBin {
+            recycle_bin: RecycleBin {
                 keep_seconds,
                 exclude_storage_classes: vec!["local".into()],
                 ..RecycleBin::default()
-            }),
+            },
             ..DeletionPolicySpec::built_in()
         };
         let (outside, claim) =
@@ -117,6 +122,14 @@ mod tests {
         assert_eq!(
             decide(Facts { volume: &Volume { holders: vec![], ..volume.clone() }, ..marked }),
             mark(60)
+        );
+        assert_eq!(
+            decide(Facts {
+                volume: &Volume { holders: vec![], ..volume.clone() },
+                policy: None,
+                ..marked
+            }),
+            mark(RecycleBin::DEFAULT_SECONDS)
         );
         assert_eq!(decide(Facts { policy: Some(&policy(30)), ..marked }), mark(30));
         assert_eq!(decide(Facts { policy: Some(&policy(30)), claim: None, ..marked }), None);

@@ -264,11 +264,11 @@ fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Resul
             None
         } else if *real_node {
             sandbox.install_chart(&[]).await?;
-            sandbox.turn_on_recycle_bin().await?;
+            sandbox.keep_backups_for_a_year().await?;
             None
         } else {
             sandbox.install().await?;
-            sandbox.turn_on_recycle_bin().await?;
+            sandbox.keep_backups_for_a_year().await?;
             let step = Progress::Visible.step("starting the operator");
             let operator = sandbox.start_operator(&[]).await?;
             step.done("the operator is ready");

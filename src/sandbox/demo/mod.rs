@@ -165,7 +165,7 @@ async fn run(args: &Args) -> Result<Option<bool>> {
 /// Installs Reprieve and starts the operator.
 async fn set_up(sandbox: &Sandbox) -> Result<Operator> {
     sandbox.install().await?;
-    sandbox.turn_on_recycle_bin().await?;
+    sandbox.keep_backups_for_a_year().await?;
     let step = Progress::Visible.step("starting the operator");
     let operator = sandbox.start_operator(&[]).await?;
     sandbox.wait_for_journal().await?;

@@ -161,7 +161,7 @@ impl Cluster {
         fs::create_dir(&ledger)?;
         fs::set_permissions(&ledger, fs::Permissions::from_mode(0o777))?;
         sandbox.install_chart(&["--set=data.enabled=true"]).await?;
-        sandbox.turn_on_recycle_bin().await?;
+        sandbox.keep_backups_for_a_year().await?;
         Ok(Self(sandbox))
     }
 

@@ -41,7 +41,7 @@ pub(super) async fn run(
     operator.process_mut().stop(Duration::from_secs(20))?;
     let lost = delete_fleet(stage).await?;
     stage.sandbox.install().await?;
-    stage.sandbox.turn_on_recycle_bin().await?;
+    stage.sandbox.keep_backups_for_a_year().await?;
     *operator = stage.sandbox.start_operator(&[]).await?;
     let (took, seen) = restore(stage).await?;
     let end = format!(

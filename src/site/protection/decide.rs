@@ -30,14 +30,14 @@ pub fn backup_current(
 ) -> (Option<EventRecord>, Option<Duration>) {
     let last = status.last_backup.as_ref().map(|last| last.verified_time);
     let since = last.or_else(|| site.creation_timestamp().as_ref().map(Time::from)).unwrap_or(now);
-    let schedule = match &site.spec.backup {
+    let schedule = match &site.spec.schedule() {
         Some(it) => Schedule::new(
             "spec.backup",
             &it.schedule,
             it.time_zone.as_deref(),
             site.uid().as_deref(),
         ),
-        None => Err("spec.backup.schedule is not set".to_owned()),
+        None => Err("spec.backup.schedule is none".to_owned()),
     };
     let second_missed = || {
         let schedule = schedule.as_ref().ok()?;
@@ -218,7 +218,8 @@ mod tests {
         assert_eq!(reason(&suspended, Some(0), None, 52 * HOUR), "BackupOverdue");
         let typo = json!({"schedule": "0 3 * * *", "timeZone": "Europe/Berln"});
         assert_eq!(reason(&typo, Some(0), None, 1), "NoSchedule");
-        assert_eq!(reason(&Value::Null, Some(0), None, 999 * HOUR), "NoSchedule");
+        assert_eq!(reason(&json!({"schedule": "none"}), Some(0), None, 999 * HOUR), "NoSchedule");
+        assert_eq!(reason(&Value::Null, Some(0), None, 52 * HOUR), "BackupOverdue");
         assert_eq!(reason(&Value::Null, Some(0), Some(HOUR), 2 * HOUR), "BackupOverdue");
     }
 }

@@ -50,7 +50,7 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
         ("spec.protectCrds", is_default && policy.protect_crds),
         ("spec.adoption", !policy.adoption.is_empty()),
         ("spec.keepBackups", policy.keep_backups.is_some_and(|it| it != KeepBackups::default())),
-        ("spec.backupOnChange", policy.backup_on_change.is_some()),
+        ("spec.backupOnChange", policy.backup_on_change.interval().is_some()),
         ("spec.copyVolumes", policy.copy_volumes),
         ("spec.breaker", breaker.is_some()),
         ("the breaker's mode Freeze", breaker.is_some_and(|it| it.mode == BreakerMode::Freeze)),

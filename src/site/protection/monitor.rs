@@ -72,8 +72,8 @@ impl Monitor {
     }
 
     async fn check_policies(&mut self) -> Result<()> {
-        let current: HashMap<_, _> = (self.fleet.rows().policies.iter())
-            .filter_map(|(name, spec)| Some((name.clone(), protections(name, spec.as_ref()?))))
+        let current: HashMap<_, _> = (self.fleet.rows().policies_in_force())
+            .map(|(name, spec)| (name.to_owned(), protections(name, spec)))
             .collect();
 
         for (name, before) in &self.turned_on {

@@ -58,7 +58,7 @@ impl Store {
     /// Returns the newest version of the policy with this name.
     pub async fn last_policy(&self, name: &str) -> Result<Option<StoredPolicy>, StoreError> {
         let all = self.policies().await?.good.into_iter();
-        Ok(all.filter(|it| it.name == name).max_by_key(|it| it.time))
+        Ok(all.filter(|it| it.name == name).max_by_key(|it| (it.time, it.deletion_time.is_none())))
     }
 
     pub async fn policies(&self) -> Result<Documents<StoredPolicy>, StoreError> {

@@ -131,7 +131,7 @@ async fn follows_the_schedule(client: &Client) {
     api.patch("late", &PatchParams::default(), &suspend).await.unwrap();
     set_status(client, "late", json!({"lastScheduleTime": LONG_AGO})).await;
     wait_for_schedule(client, "late", &["False Suspended"]).await;
-    let none = Patch::Merge(json!({"spec": {"backup": null}}));
+    let none = Patch::Merge(json!({"spec": {"backup": {"schedule": "none"}}}));
     api.patch("late", &PatchParams::default(), &none).await.unwrap();
     until("the schedule's condition and nextBackupTime to be cleared", || async {
         let status = api.get("late").await.unwrap().status.unwrap();

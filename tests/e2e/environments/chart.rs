@@ -148,7 +148,7 @@ fn a_windows_checkout_renders_the_same_objects() {
     }
 
     let flags = [
-        "--set=policy.create=true,drill.enabled=true,caConfigMap=ca,serviceMonitor.enabled=true,prometheusRule.enabled=true,grafanaDashboard.enabled=true",
+        "--set=drill.enabled=true,caConfigMap=ca,serviceMonitor.enabled=true,prometheusRule.enabled=true,grafanaDashboard.enabled=true",
     ];
     let windows = Rendered::of(copy.path().to_str().unwrap(), Some("aks.yaml"), &flags).0;
     let unix = Rendered::with(Some("aks.yaml"), &flags).0;

@@ -148,7 +148,9 @@ async fn a_backup_on_change_waits_for_a_restore_and_delays_a_scheduled_backup() 
     std::thread::sleep(Duration::from_secs(75));
     assert_eq!(automatic_backups(&office, "acme"), on_change, "the first hook is still running");
 
-    office.kubectl(r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":null}}"#);
+    office.kubectl(
+        r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":{"intervalSeconds":0}}}"#,
+    );
     office.kubectl("uncordon -l kubernetes.io/hostname");
     wait_for_backups(&office, "acme", 2);
 }

@@ -209,7 +209,6 @@ pub async fn create_fixtures(c: &Cluster) {
     create(&format!("{SYSTEM}/pods"), pod).await;
     let mut watched = development("t-watched");
     watched["spec"]["alerts"] = json!({"alertmanager": {"url": "http://alertmanager"}});
-    watched["spec"]["backupOnChange"] = json!({});
     watched["spec"]["keepBackups"] = json!({"weeks": 4});
     watched["spec"]["backup"]["maxAgeSeconds"] = json!(3600);
     watched["spec"]["externalKinds"] = json!([{"group": "db.example.com"}]);

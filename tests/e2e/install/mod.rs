@@ -395,7 +395,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     helm(&sandbox, &format!("uninstall {RELEASE} --wait")).expect("the release is uninstalled");
 
     finish_uninstalling(&sandbox);
-    helm(&sandbox, &format!("{install} --set policy.create=true")).expect("the chart installs");
+    helm(&sandbox, &install).expect("the chart installs");
     let operator = Pod::start(&sandbox);
     sandbox.wait_for_admission().await.expect("the guard is enforced");
     adopt::after_a_reinstallation(&sandbox, &admin);

@@ -217,7 +217,7 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
     sandbox.wait_for_admission().await.expect("the guard is enforced");
     install("deploy/sandbox");
     // The CRDs of a release without these settings drop them.
-    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    sandbox.keep_backups_for_a_year().await.expect("set the retention");
     let operator = start(&sandbox, &binary, &account.expect("a token"), flags);
     Some((sandbox, operator))
 }
@@ -267,7 +267,7 @@ async fn upgrade_from(commit: &str) {
 
     // Upgrade. This version must read the state that the release stored.
     let _operator = upgrade(&sandbox).await;
-    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    sandbox.keep_backups_for_a_year().await.expect("set the retention");
     if let Some(accident) = accident {
         accident.recover(&sandbox);
     }

@@ -310,6 +310,13 @@ pub fn rules() -> Vec<Case> {
         ),
         create(
             "DeletionPolicy",
+            ".spec.backupOnChange.intervalSeconds",
+            &["at least 60"],
+            json!({"/spec/backupOnChange/intervalSeconds": 0}),
+            json!({"/spec/backupOnChange/intervalSeconds": 59}),
+        ),
+        create(
+            "DeletionPolicy",
             ".spec.externalKinds[]",
             &["annotation", "field"],
             json!({"/spec/externalKinds": [{"group": "example.com"}]}),

@@ -80,7 +80,7 @@ impl Stage {
         let is_first = node.storage.as_ref().is_none_or(|it| !it.join("keys").exists());
         let stage = Self::on(node).await?;
         stage.sandbox.install_chart(helm_args).await.expect("install the chart");
-        stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+        stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
         if is_first {
             stage.sandbox.wait_for_journal().await.expect("the journal starts");
         }

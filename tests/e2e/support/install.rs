@@ -5,14 +5,19 @@ use super::user::User;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
-/// Installs Reprieve with the recycle bin, the guard for CRDs and the alerting circuit breaker.
+/// Installs Reprieve with the default protections, and the retention that `init` chooses.
 pub async fn install(sandbox: &Sandbox) {
     sandbox.install().await.expect("install Reprieve");
-    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    sandbox.keep_backups_for_a_year().await.expect("set the retention");
 }
 
 /// For a test of what protects a volume when the bin does not.
 pub fn turn_off_bin(sandbox: &Sandbox) {
+    let patch = r#"patch dpol default --type=merge -p {"spec":{"recycleBin":{"keepSeconds":0}}}"#;
+    User::admin(sandbox).kubectl(patch).expect_ok();
+}
+
+pub fn turn_on_bin(sandbox: &Sandbox) {
     let patch = r#"patch dpol default --type=merge -p {"spec":{"recycleBin":null}}"#;
     User::admin(sandbox).kubectl(patch).expect_ok();
 }

@@ -240,7 +240,7 @@ async fn reports_missing_backups_and_incomplete_restores() {
     fixture.cluster.admin.wait_until("site renamed", "a scheduled backup", |it| {
         it["status"]["lastBackup"].is_object()
     });
-    fixture.patch("site", "renamed", &json!({"spec": {"backup": null}}));
+    fixture.patch("site", "renamed", &json!({"spec": {"backup": {"schedule": "none"}}}));
     step("overdue backup");
     recovers_from_a_stale_annotation_and_a_new_key(&mut fixture).await;
     step("restart with a new key");

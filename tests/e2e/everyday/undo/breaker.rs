@@ -31,7 +31,7 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
     assert_eq!(office.database("acme"), before);
 
     editor.kubectl("annotate dpol default reprieve.dev/unfreeze=x").expect_denied(&["weaken"]);
-    for weaker in [r#""breaker":null"#, r#""breaker":{"sites":9}"#, r#""protectCrds":null"#] {
+    for weaker in [r#""breaker":null"#, r#""breaker":{"sites":9}"#, r#""protectCrds":false"#] {
         editor
             .kubectl(&format!(r#"patch dpol default --type=merge -p {{"spec":{{{weaker}}}}}"#))
             .expect_denied(&["weaken"]);

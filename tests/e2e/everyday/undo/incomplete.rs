@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::broken_watch::crd;
 use super::{Office, undo_from_now};
-use crate::support::install::turn_off_bin;
+use crate::support::install::{turn_off_bin, turn_on_bin};
 use crate::support::user::condition;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,7 +23,7 @@ async fn an_undo_fails_for_a_time_without_a_bin_or_a_backup() {
     office.run("oncall", &format!("{undo} --site=acme"), 3, &["the recycle bin is off"]);
     assert!(office.has("secret db -n acme"));
 
-    office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+    turn_on_bin(&office.sandbox);
     office.wait_for_journal("ConfigMap");
     office.run("oncall", &format!("{undo} --site=acme"), 0, &["Backups are used instead"]);
     office.run("oncall", &undo, 3, &["bolt", "may stay lost", "did not cover that time"]);

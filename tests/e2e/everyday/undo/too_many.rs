@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{Office, undo_from_now};
 use crate::everyday::SIGNING_KEY;
-use crate::support::install::turn_off_bin;
+use crate::support::install::{turn_off_bin, turn_on_bin};
 
 /// Writes the journal directly, because the API server would need minutes for so many objects.
 async fn record_deletions(office: &Office, count: usize) {
@@ -51,7 +51,7 @@ async fn unread_deletions_come_from_the_next_undo_and_not_from_a_backup() {
         !it["data"].to_string().contains("default")
     });
     std::thread::sleep(Duration::from_secs(2));
-    office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+    turn_on_bin(&office.sandbox);
     office.wait_for_journal("Secret");
 
     let without_gap = undo_from_now();

@@ -15,6 +15,7 @@ async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime
     let Some(stage) = Stage::bare(None).await else { return };
     // The bin is turned on later, for volumes that are already bound.
     stage.sandbox.install().await.expect("install Reprieve");
+    stage.set_bin(0);
     let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let (operator, sites) = (start().await, ["acme", "bolt"]);
     sites.iter().for_each(|site| stage.create_site(site, &json!({})));
@@ -32,7 +33,7 @@ async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime
 
     assert_eq!(stage.admin.get("pv -l reprieve.dev/kept")["items"], json!([]));
     stage.restorer.expect_line("doctor", 3, &["recycle bin is off"]);
-    stage.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+    stage.set_bin(604_800);
     _ = sites.map(|site| {
         stage.wait_for_volume(&stage.volume_of(site, "files").0, POLICY, json!("Retain"))
     });

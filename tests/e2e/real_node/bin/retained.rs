@@ -20,6 +20,7 @@ fn delete_in_use(stage: &Stage, site: &str) -> String {
 async fn a_retained_volume_returns_without_a_backup_and_the_last_one_wins() {
     let Some(stage) = Stage::bare(None).await else { return };
     stage.sandbox.install().await.expect("install Reprieve");
+    stage.set_bin(0);
     let _operator = stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let run =
         |line: &str, code, fragments: &[&str]| stage.restorer.expect_line(line, code, fragments);

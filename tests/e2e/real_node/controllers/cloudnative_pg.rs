@@ -22,7 +22,7 @@ impl Stage {
         let stage = Self::on(node).await?;
         stage.admin.apply(&release().to_string()).expect_ok();
         stage.sandbox.install_chart(&[]).await.expect("install the chart");
-        stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+        stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
         stage.sandbox.wait_for_journal().await.expect("the journal starts");
 
         let probe = json!({

@@ -23,9 +23,10 @@ pub async fn start(helm_args: &[&str]) -> Option<Stage> {
 
     let stage = Stage::on(node).await?;
     stage.sandbox.install_chart(helm_args).await.expect("install the chart");
-    stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
     // Automatic backups would cost time, and compete with those that the cases take.
-    stage.patch("deletionpolicy/default", r#"{"spec": {"backupOnChange": null}}"#);
+    stage
+        .patch("deletionpolicy/default", r#"{"spec": {"backupOnChange": {"intervalSeconds": 0}}}"#);
     stage.sandbox.wait_for_journal().await.expect("the journal starts");
     Some(stage)
 }

@@ -13,7 +13,7 @@ use crate::support::user::{User, condition, expect_condition, request};
 
 pub async fn install_chart(stage: &Stage) {
     stage.sandbox.install_chart(&[]).await.expect("install the chart");
-    stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
     stage.sandbox.wait_for_journal().await.expect("the journal starts");
 }
 
