@@ -156,6 +156,7 @@ fn operator(sandbox: &Sandbox, s3: &S3) -> Result<Process> {
     let command = vec![
         BINARY.to_owned(),
         "run".to_owned(),
+        "--allow-unencrypted".to_owned(),
         format!("--kubeconfig={}", sandbox.operator_kubeconfig().display()),
         format!("--listen={}", free_address()?),
         "--store-url=s3://backups/reprieve".to_owned(),

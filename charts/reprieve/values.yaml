@@ -32,17 +32,19 @@ policy:
   spec: {}
 
 keys:
-  # A Secret whose entries are mounted in `/etc/reprieve/keys`, for the settings
-  # `REPRIEVE_SIGNING_KEY_FILE`, `REPRIEVE_AGE_IDENTITY_FILES` and `REPRIEVE_TRUSTED_KEY_FILES`. It
-  # does not have to exist. The guard refuses to delete it.
+  # The Secret with `identity.txt` and `signing.pem`, which encrypt and sign the backups.
+  # `kubectl reprieve init` creates it, and the guard refuses to delete it. Its entries are mounted in
+  # `/etc/reprieve/keys`.
   secretName: reprieve-keys
+  # Run without those keys. Anyone who can read the store can then read every tenant's Secrets and files.
+  unencrypted: false
 
 # A ConfigMap with additional CA certificates in PEM format. The operator, the gateway and the page
 # server trust them for the store, mail, webhooks and Alertmanager.
 caConfigMap: ""
 
 # Operator flags, by the names of their environment variables in `docs/reference/flags.md`.
-# Example: `REPRIEVE_AGE_RECIPIENTS: age1…`
+# Example: `REPRIEVE_LOG: debug`
 settings: {}
 
 image:
@@ -86,14 +88,13 @@ serviceAccount:
 
 data:
   # Install the gateway and the namespace `reprieve-data`, so that backups can copy volume data to
-  # the store. Each Site or its policy must still turn that on.
-  enabled: false
+  # the store. `auto` means true if `store.url` is a bucket.
+  enabled: auto
   # The number of volumes that are copied at the same time. `auto` means two for each ready node, but
   # at least 16, and at most 50 for each gateway.
   movers: auto
   # Keep the snapshot of each PVC's last copy, so that a cloud takes the next one incrementally.
-  # `kubectl reprieve init` turns this on.
-  keepLastSnapshot: false
+  keepLastSnapshot: true
   mover:
     # Resource requests and limits of each mover. A directory with millions of files needs more
     # memory.
@@ -145,8 +146,8 @@ drill:
   timeZone: Etc/UTC
   # The number of Sites to restore in each run.
   sites: 10
-  # Also restore the volume data of these Sites, and run their drill checks. Requires `data.enabled`.
-  data: false
+  # Also restore the volume data of these Sites, and run their drill checks. `auto` follows `data.enabled`.
+  data: auto
 
 pages:
   # The directory or bucket for tenant status pages, such as `s3://BUCKET/pages`. If empty, no pages
@@ -216,16 +217,16 @@ networkPolicy:
   enabled: true
 
 serviceMonitor:
-  # Create a ServiceMonitor for the Prometheus Operator.
-  enabled: false
+  # Create a ServiceMonitor for the Prometheus Operator. `auto` means true if the cluster has that kind.
+  enabled: auto
   # Labels that your Prometheus selects. For kube-prometheus-stack:
   # `{release: kube-prometheus-stack}`
   labels: {}
   # The scrape interval.
   interval: 30s
 prometheusRule:
-  # Create a PrometheusRule with Reprieve's alerts.
-  enabled: false
+  # Create a PrometheusRule with Reprieve's alerts. `auto` means true if the cluster has that kind.
+  enabled: auto
   # Labels that your Prometheus selects.
   labels: {}
   # The URL at which you publish `docs/runbooks`. Each alert's `runbook_url` is this URL followed by

@@ -177,6 +177,12 @@ pub const GATEWAY: &str = "reprieve-gateway";
 pub const OPERATOR_ACCOUNT: &str = "reprieve";
 /// The operator's user name in admission requests.
 pub const OPERATOR_USER: &str = "system:serviceaccount:reprieve-system:reprieve";
+/// The directory in which the operator's Pod has the Secret with the keys.
+pub const KEYS_MOUNT: &str = "/etc/reprieve/keys";
+/// The entry of that Secret with the key that encrypts backups.
+pub const IDENTITY: &str = "identity.txt";
+/// The entry of that Secret with the key that signs backups.
+pub const SIGNING_KEY: &str = "signing.pem";
 /// The leader election Lease in the operator's namespace.
 pub const LEASE: &str = "reprieve";
 /// The Lease in the operator's namespace whose annotations show this cluster's role in the store.

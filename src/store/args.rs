@@ -8,6 +8,7 @@ use super::backend::{Store, store_url};
 use super::crypto::encryption::Encryption;
 use super::crypto::signing::Keys;
 use super::error::StoreError;
+use crate::kinds::names::{IDENTITY, KEYS_MOUNT, SIGNING_KEY};
 
 /// The backup store flags, shared by every command that uses the store.
 #[derive(Clone, Debug, clap::Args)]
@@ -37,6 +38,16 @@ pub struct StoreArgs {
     #[arg(long, env = "REPRIEVE_STORE_READ_ONLY")]
     pub store_read_only: bool,
 
+    /// The directory with identity.txt and signing.pem, as `kubectl reprieve init` creates them. They
+    /// encrypt and sign the backups, unless the flags below name other keys.
+    #[arg(long, env = "REPRIEVE_KEYS_DIR", value_name = "PATH", default_value = KEYS_MOUNT)]
+    pub keys_dir: PathBuf,
+
+    /// Ignore --keys-dir, and run without an encryption key. Anyone who can read the store can then
+    /// read every tenant's Secrets and files. The Helm chart sets this with `keys.unencrypted`.
+    #[arg(long, env = "REPRIEVE_ALLOW_UNENCRYPTED")]
+    pub allow_unencrypted: bool,
+
     /// Ed25519 private key that signs everything written to the store, in PEM (PKCS #8) format.
     /// Create it with `openssl genpkey -algorithm ed25519` and keep it outside the store. If set,
     /// only archives signed by this key or a trusted key are accepted.
@@ -54,12 +65,12 @@ pub struct StoreArgs {
     pub allow_unsigned_archives: bool,
 
     /// Public age key (age1…) to encrypt archives to. Can be repeated; each recipient can decrypt
-    /// the archives. If unset, Secrets are stored unencrypted.
+    /// the archives. Default: the public keys of identity.txt in --keys-dir.
     #[arg(long, env = "REPRIEVE_AGE_RECIPIENTS", value_name = "KEY", value_delimiter = ',')]
     pub age_recipient: Vec<String>,
 
-    /// File with age identities (AGE-SECRET-KEY-1…) for decrypting archives. Required with
-    /// --age-recipient, because every backup is read back to verify it. Can be repeated.
+    /// File with age identities (AGE-SECRET-KEY-1…) for decrypting archives. One identity must match a
+    /// recipient, because every backup is read back to verify it. Can be repeated.
     #[arg(long, env = "REPRIEVE_AGE_IDENTITY_FILES", value_name = "PATH", value_delimiter = ',')]
     pub age_identity_file: Vec<PathBuf>,
 }
@@ -69,8 +80,8 @@ impl StoreArgs {
     pub fn options(&self) -> Result<Options, StoreError> {
         store_url::parse(&self.store_url)?;
         let mut keys = Keys::default();
-        if let Some(file) = &self.signing_key_file {
-            keys.sign_with(file)?;
+        if let Some(file) = self.signing_key_file.clone().or(self.usual_key(SIGNING_KEY)) {
+            keys.sign_with(&file)?;
         }
         for file in &self.trusted_key_file {
             keys.trust(file)?;
@@ -79,6 +90,12 @@ impl StoreArgs {
             keys.allow_unsigned();
         }
         let mut encryption = Encryption::default();
+        if let Some(file) = self.usual_key(IDENTITY) {
+            encryption.load_identities(&file)?;
+        }
+        if self.age_recipient.is_empty() {
+            encryption.encrypt_to_identities();
+        }
         for recipient in &self.age_recipient {
             encryption.encrypt_to(recipient)?;
         }
@@ -92,6 +109,16 @@ impl StoreArgs {
             timeout: Duration::from_secs(self.store_timeout_seconds),
             ..Options::new(&self.store_url)
         })
+    }
+
+    fn usual_key(&self, name: &str) -> Option<PathBuf> {
+        Some(self.keys_dir.join(name)).filter(|file| !self.allow_unencrypted && file.exists())
+    }
+
+    /// Whether backups would be written unencrypted, although nobody has chosen that.
+    pub fn lacks_keys(&self) -> bool {
+        let has_keys = !self.age_recipient.is_empty() || self.usual_key(IDENTITY).is_some();
+        !has_keys && !self.allow_unencrypted && !self.store_read_only
     }
 
     /// Opens the store. Unless it is read-only, this checks that it can be written and read.

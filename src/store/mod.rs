@@ -73,6 +73,7 @@ pub use backend::access::OtherCluster;
 pub use backend::connect::setting_key;
 pub use backend::options::Options;
 pub use backend::request_check::WITHOUT_CONDITIONS;
+pub(crate) use backend::store_url::is_bucket;
 pub use backend::store_url::parse as parse_url;
 pub use catalogue::Listing;
 pub use catalogue::data::RepositorySize;

@@ -128,7 +128,7 @@ step "The README's commands"
 # The first of the five copies the plugin, which is in PATH already.
 commands=$(sed -n '/^kubectl reprieve init /,/^kubectl reprieve check/p' "$root/README.md")
 [[ $(wc -l <<<"$commands") -eq 4 ]] || fail "the README's commands have changed; update this script"
-commands=${commands/--store s3:\/\/my-bucket\/reprieve/"${store:+--store $(printf %q "$store")}"}
+commands=${commands/--store s3:\/\/my-bucket\/reprieve/"--store $(printf %q "${store:-pvc}")"}
 commands=${commands/--set image.repository=\"\$REGISTRY\/reprieve\"/"$chart_flags"}
 bash -eux -o pipefail -c "${commands/--auto/--auto --yes} | tee check.txt"
 expect_in check.txt "Undo: Passed" "Drill" "The data survives the loss of"

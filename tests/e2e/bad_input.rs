@@ -37,7 +37,7 @@ impl Run {
     fn start(kubeconfig: &Path, store: &str, extra_args: &[&str]) -> Self {
         let listen = free_address().expect("find a free port");
         let child = Command::new(REPRIEVE)
-            .arg("run")
+            .args(["run", "--allow-unencrypted"])
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
             .args([format!("--store-url={store}"), format!("--listen={listen}")])
             .args(extra_args)
@@ -192,14 +192,34 @@ fn reports_an_unusable_store_in_one_line() {
 }
 
 #[test]
+fn writes_nothing_without_keys() {
+    let workspace = Workspace::new();
+    let (store, keys) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut run = Command::new(REPRIEVE);
+    run.args(["run", &format!("--store-url=file://{}", store.path().display())])
+        .arg(format!("--kubeconfig={}", workspace.kubeconfig.display()))
+        .arg(format!("--keys-dir={}", keys.path().display()))
+        .stderr(Stdio::piped());
+
+    let run = Run { child: run.spawn().unwrap(), listen: free_address().unwrap() };
+    run.fails_with("no keys", &["identity.txt", "kubectl reprieve init", "keys.unencrypted"]);
+    assert_eq!(std::fs::read_dir(store.path()).unwrap().count(), 0);
+}
+
+#[test]
 fn reports_an_invalid_address_or_log_filter_in_one_line() {
     let workspace = Workspace::new();
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind a port");
     let address = taken.local_addr().expect("read the address").to_string();
     let mut run = Command::new(REPRIEVE);
-    run.args(["run", &format!("--store-url={}", workspace.store), &format!("--listen={address}")])
-        .arg(format!("--kubeconfig={}", workspace.kubeconfig.display()))
-        .stderr(Stdio::piped());
+    run.args([
+        "run",
+        "--allow-unencrypted",
+        &format!("--store-url={}", workspace.store),
+        &format!("--listen={address}"),
+    ])
+    .arg(format!("--kubeconfig={}", workspace.kubeconfig.display()))
+    .stderr(Stdio::piped());
     let run = Run {
         child: run.spawn().expect("start the operator"),
         listen: free_address().expect("find a free port"),
@@ -271,6 +291,7 @@ fn waits_for_missing_crds(sandbox: &Sandbox) {
     let listen = free_address().expect("find a free port");
     let args = [
         "run".to_owned(),
+        "--allow-unencrypted".to_owned(),
         format!("--kubeconfig={}", sandbox.admin_kubeconfig().display()),
         format!("--store-url={}", sandbox.store_url()),
         format!("--listen={listen}"),

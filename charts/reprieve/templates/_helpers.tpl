@@ -29,6 +29,12 @@ labels:
 {{- end }}
 {{- end }}
 
+{{/* Not empty if the gateway and the movers are installed. */}}
+{{- define "reprieve.hasData" -}}
+{{- $isBucket := regexMatch "^(s3|gs|az)://" (.Values.store.url | default "") }}
+{{- if ternary $isBucket (.Values.data).enabled (eq (toString (.Values.data).enabled) "auto") }}true{{ end }}
+{{- end }}
+
 {{/* The operator's flags as environment variables. */}}
 {{- define "reprieve.settings" -}}
 REPRIEVE_STORE_URL: {{ .Values.store.url | default "file:///var/lib/reprieve/trial-store" | quote }}
@@ -41,7 +47,10 @@ REPRIEVE_GUARD_MODE: Warn
 {{- if ne .Values.keys.secretName "reprieve-keys" }}
 REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
 {{- end }}
-{{- if (.Values.data).enabled }}
+{{- if .Values.keys.unencrypted }}
+REPRIEVE_ALLOW_UNENCRYPTED: "true"
+{{- end }}
+{{- if include "reprieve.hasData" . }}
 {{- $mover := dict "image" (include "reprieve.image" .) "imagePullPolicy" .Values.image.pullPolicy "imagePullSecrets" .Values.imagePullSecrets }}
 {{- if .Values.data.keepLastSnapshot }}
 {{- $_ := set $mover "keepLastSnapshot" true }}
@@ -50,6 +59,8 @@ REPRIEVE_MOVER_SETTINGS: {{ merge $mover .Values.data.mover | toJson | quote }}
 {{- if ne (toString .Values.data.movers) "auto" }}
 REPRIEVE_DATA_MOVERS: {{ .Values.data.movers | quote }}
 {{- end }}
+{{- else if ne (toString (.Values.data).enabled) "auto" }}
+REPRIEVE_MOVER_SETTINGS: none
 {{- end }}
 {{- with .Values.pages.url }}
 REPRIEVE_PAGES_URL: {{ . | quote }}
@@ -119,16 +130,16 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- if .Values.store.url }}
 {{- fail "store.url and store.pvc.enabled exclude each other. To use the URL, add --set store.pvc.enabled=false" }}
 {{- end }}
-{{- if (.Values.data).enabled }}
+{{- if include "reprieve.hasData" . }}
 {{- fail "data.enabled needs a bucket. Set store.url, and store.pvc.enabled=false" }}
 {{- end }}
 {{- else if not .Values.store.url }}
 {{- fail "store.url is required. Set the backup store, for example: --set store.url=s3://my-bucket/reprieve" }}
 {{- end }}
-{{- if and (.Values.data).enabled (not (and .Values.data.gateway .Values.data.mover)) }}
+{{- if and (include "reprieve.hasData" .) (not (and .Values.data.gateway .Values.data.mover)) }}
 {{- fail "the defaults for data are missing. Use --reset-then-reuse-values instead of --reuse-values" }}
 {{- end }}
-{{- if and .Values.drill.data (not (.Values.data).enabled) }}
+{{- if and (eq (toString .Values.drill.data) "true") (not (include "reprieve.hasData" .)) }}
 {{- fail "drill.data requires data.enabled. Add --set data.enabled=true" }}
 {{- end }}
 {{- $existing := lookup "apps/v1" "Deployment" .Release.Namespace "reprieve" | default dict }}
@@ -136,8 +147,28 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- if ne $release .Release.Name }}
 {{- fail (printf "Reprieve is already installed as release %s, and a cluster can have only one. To change it, run: helm upgrade %s" $release $release) }}
 {{- end }}
+{{- include "reprieve.keys.check" . }}
 {{- with (.Values.policy).spec }}
 {{- include "reprieve.policy.check" (dict "root" $ "spec" . "operator" $existing) }}
+{{- end }}
+{{- end }}
+
+{{/*
+Stops an installation without keys. The chart must not generate them, because they would be lost with the
+cluster. Where Helm cannot see the keys, the operator checks them when it starts.
+*/}}
+{{- define "reprieve.keys.check" -}}
+{{- $needsNone := or .Values.keys.unencrypted .Values.store.readOnly (eq (int .Values.replicaCount) 0) }}
+{{- $hasOthers := regexMatch "(?i)age.recipient" (toJson (list .Values.settings .Values.extraArgs .Values.extraEnv)) }}
+{{- $isCreated := contains .Values.keys.secretName (toJson .Values.extraObjects) }}
+{{- if not (or $needsNone $hasOthers $isCreated) }}
+{{- /* Without a cluster, as in `helm template`, every lookup is empty. */}}
+{{- if lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "cluster-admin" }}
+{{- $keys := (lookup "v1" "Secret" .Release.Namespace .Values.keys.secretName).data | default dict }}
+{{- if not (and (hasKey $keys "identity.txt") (hasKey $keys "signing.pem")) }}
+{{- fail (printf "the Secret %s needs identity.txt and signing.pem, because backups contain every tenant's Secrets. To create the keys and your copy of them, run `kubectl reprieve init --store %s`. To stay unencrypted, add --set keys.unencrypted=true" .Values.keys.secretName (.Values.store.url | default "pvc")) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -146,7 +177,7 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- $_ := set $drill.spec "schedule" .Values.drill.schedule }}
 {{- $_ := set $drill.spec "timeZone" .Values.drill.timeZone }}
 {{- $_ := set $drill.spec.sample "sites" .Values.drill.sites }}
-{{- if .Values.drill.data }}
+{{- if and .Values.drill.data (include "reprieve.hasData" .) }}
 {{- $_ := set $drill.spec "data" true }}
 {{- $_ := set $drill.spec "timeoutSeconds" 21600 }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and (.Values.data).enabled .Values.data.gateway }}
+{{- if and (include "reprieve.hasData" .) .Values.data.gateway }}
 {{- $gateway := .Values.data.gateway }}
 {{- $isAuto := eq (toString $gateway.replicaCount) "auto" }}
 {{- $minimum := $gateway.minReplicas | default 2 }}

@@ -1,4 +1,4 @@
-{{- if .Values.serviceMonitor.enabled }}
+{{- if ternary (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/ServiceMonitor") .Values.serviceMonitor.enabled (eq (toString .Values.serviceMonitor.enabled) "auto") }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -14,7 +14,7 @@ spec:
     - port: metrics
       interval: {{ .Values.serviceMonitor.interval }}
 {{- end }}
-{{- if .Values.prometheusRule.enabled }}
+{{- if ternary (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PrometheusRule") .Values.prometheusRule.enabled (eq (toString .Values.prometheusRule.enabled) "auto") }}
 {{- $alerts := fromYaml (.Files.Get "files/alerts.yaml") }}
 {{- with $base := .Values.prometheusRule.runbookBaseUrl }}
 {{- range (first $alerts.spec.groups).rules }}

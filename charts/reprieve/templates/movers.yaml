@@ -1,4 +1,4 @@
-{{- if (.Values.data).enabled }}
+{{- if include "reprieve.hasData" . }}
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,6 +1,7 @@
 //! Generates the installation manifests: for `reprieve manifests`, for kustomize and for the Helm
 //! chart.
 
+mod gateway;
 pub(crate) mod workload;
 
 use std::path::Path;
@@ -17,6 +18,7 @@ use crate::{guard, kinds};
 /// The directory of the default admission policies. Its subdirectories are not applied.
 pub(super) const ADMISSION: &str = "deploy/admission";
 const CHART: &str = "charts/reprieve";
+pub(super) const VALUES: &str = include_str!("../../../charts/reprieve/values.yaml");
 /// The prefix of the kinds that require Kubernetes 1.36 or later.
 const MUTATING: &str = "MutatingAdmissionPolicy";
 
@@ -39,6 +41,9 @@ pub struct Args {
 pub fn main(args: &Args) -> Result<ExitCode> {
     args.store_url.as_deref().map(crate::store::parse_url).transpose()?;
     let mut objects = base(&args.image);
+    if args.store_url.as_deref().is_none_or(crate::store::is_bucket) {
+        objects.extend(gateway::objects(&args.image));
+    }
     if args.before_1_36 {
         objects.retain(|object| !mutates(object));
     }
@@ -47,7 +52,11 @@ pub fn main(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns all objects except settings and drills, in the order in which to apply them.
+pub(super) fn chart_defaults() -> Value {
+    serde_saphyr::from_str(VALUES).expect("values.yaml is valid")
+}
+
+/// Returns all objects except the gateway, settings and drills, in the order in which to apply them.
 fn base(image: &str) -> Vec<Value> {
     let mut objects = values(kinds::crds());
     objects.extend(rbac());
@@ -87,16 +96,18 @@ fn values<T: Serialize>(objects: Vec<T>) -> Vec<Value> {
 fn without_ids() -> Value {
     let remove = |field| json!({ "op": "remove", "path": format!("/spec/template/spec/securityContext/{field}") });
     let patch = json!(["runAsUser", "runAsGroup", "fsGroup"].map(remove));
-    json!([{ "target": { "kind": "Deployment", "name": "reprieve" }, "patch": patch.to_string() }])
+    json!([{ "target": { "kind": "Deployment", "name": "reprieve(-gateway)?" }, "patch": patch.to_string() }])
 }
 
 /// The operator's workload, the Kustomization files and the chart's generated files.
 pub fn files() -> Vec<Generated> {
     let mut files = vec![
         generated("deploy/operator/operator.yaml", &workload::workload(workload::IMAGE)),
+        generated("deploy/operator/gateway.yaml", &gateway::objects(workload::IMAGE)),
         kustomization("crds", json!({ "resources": kinds::CRD_FILES })),
         kustomization("deploy", json!({ "resources": resources() })),
-        kustomization("deploy/before-1.36", json!({ "patches": without_mutating() })),
+        kustomization("deploy/before-1.36", without(admission().into_iter().filter(mutates))),
+        kustomization("deploy/without-gateway", without(gateway::objects(workload::IMAGE))),
         kustomization("deploy/openshift", json!({ "patches": without_ids() })),
     ];
     // Helm creates the namespace. It stays out of the chart so that an uninstall cannot delete it.
@@ -145,20 +156,24 @@ fn resources() -> Vec<String> {
     let policies = policies.map(|one| format!("{directory}/{}.yaml", one.policy.name));
     let first = ["../crds", "rbac/operator.yaml", "rbac/people.yaml", "flow/operator.yaml"];
     let first = first.into_iter().map(str::to_owned);
-    first.chain(policies).chain(["operator/operator.yaml".to_owned()]).collect()
+    first
+        .chain(policies)
+        .chain(["operator/operator.yaml", "operator/gateway.yaml"].map(str::to_owned))
+        .collect()
 }
 
-/// Patches that remove the mutating policies.
-fn without_mutating() -> Vec<Value> {
+/// The fields of a component that removes these objects.
+fn without(objects: impl IntoIterator<Item = Value>) -> Value {
     let patch = |object: Value| {
-        let (version, kind, name) =
-            (&object["apiVersion"], &object["kind"], &object["metadata"]["name"]);
+        let mut metadata = object["metadata"].as_object().cloned().unwrap_or_default();
+        metadata.retain(|field, _| field == "name" || field == "namespace");
         let removal = json!({
-            "apiVersion": version, "kind": kind, "metadata": { "name": name }, "$patch": "delete",
+            "apiVersion": object["apiVersion"], "kind": object["kind"], "metadata": metadata,
+            "$patch": "delete",
         });
         json!({ "patch": removal.to_string() })
     };
-    admission().into_iter().filter(mutates).map(patch).collect()
+    json!({ "patches": Vec::from_iter(objects.into_iter().map(patch)) })
 }
 
 pub fn monthly_drill() -> kinds::RestoreDrill {

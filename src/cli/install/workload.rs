@@ -3,17 +3,16 @@
 
 use serde_json::{Value, json};
 
-use crate::kinds::names::{OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
+use crate::kinds::names::{KEYS_MOUNT, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
 
 /// The default image.
 pub const IMAGE: &str = concat!("reprieve:", env!("CARGO_PKG_VERSION"));
 /// The ConfigMap that sets the operator's flags as `REPRIEVE_…` environment variables.
 pub const SETTINGS: &str = "reprieve";
 /// The Secret that sets the store's credentials as environment variables.
-const STORE_SECRET: &str = "reprieve-store";
+pub const STORE_SECRET: &str = "reprieve-store";
 /// The Secret with the archive keys, mounted as files.
 const KEYS_SECRET: &str = "reprieve-keys";
-const KEYS: &str = "/etc/reprieve/keys";
 /// Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
 pub const MMAP_THRESHOLD_VARIABLE: &str = "MALLOC_MMAP_THRESHOLD_";
 pub const MMAP_THRESHOLD: &str = "1048576";
@@ -59,7 +58,7 @@ pub fn workload(image: &str) -> Vec<Value> {
             "capabilities": { "drop": ["ALL"] },
             "readOnlyRootFilesystem": true,
         },
-        "volumeMounts": [{ "name": "keys", "mountPath": KEYS, "readOnly": true }],
+        "volumeMounts": [{ "name": "keys", "mountPath": KEYS_MOUNT, "readOnly": true }],
     });
     let pod = json!({
         "serviceAccountName": OPERATOR_ACCOUNT,

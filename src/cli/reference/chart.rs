@@ -2,11 +2,8 @@
 
 use std::fmt::Write as _;
 
-use serde_json::Value;
-
 use super::markdown::cell;
-
-const VALUES: &str = include_str!("../../../charts/reprieve/values.yaml");
+use crate::cli::install::{VALUES, chart_defaults};
 
 const INTRODUCTION: &str = r#"# Reprieve Helm chart
 
@@ -16,7 +13,7 @@ requires Kubernetes 1.33 or later and an object store outside the cluster.
 ```sh
 kubectl reprieve init --store s3://my-bucket/reprieve > values.yaml
 helm install reprieve charts/reprieve --namespace reprieve-system \
-  --values values.yaml --set image.repository="$REGISTRY/reprieve"
+  --values values.yaml --set image.repository="$REGISTRY/reprieve" --wait
 ```
 
 Install one release per cluster, in the namespace `reprieve-system`. The
@@ -30,17 +27,13 @@ Install one release per cluster, in the namespace `reprieve-system`. The
 "#;
 
 pub fn readme() -> String {
-    let defaults = defaults();
+    let defaults = chart_defaults();
     let mut text = INTRODUCTION.to_owned();
     for (path, description) in documented_values() {
         let default = path.iter().fold(&defaults, |value, key| &value[key]);
         let _ = writeln!(text, "| `{}` | `{default}` | {description} |", path.join("."));
     }
     text
-}
-
-fn defaults() -> Value {
-    serde_saphyr::from_str(VALUES).expect("values.yaml is valid")
 }
 
 /// Returns the path and the comment of each key that has a comment directly above it.
@@ -71,7 +64,7 @@ mod tests {
     #[test]
     fn every_value_is_documented() {
         let documented: Vec<_> = documented_values().into_iter().map(|(path, _)| path).collect();
-        let defaults = defaults();
+        let defaults = chart_defaults();
         let mut pending = vec![(vec![], &defaults)];
         while let Some((path, value)) = pending.pop() {
             if documented.contains(&path) {

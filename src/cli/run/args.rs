@@ -8,9 +8,9 @@ use tracing_subscriber::EnvFilter;
 use url::Url;
 
 use super::initial::{self, Initial};
+use super::movers;
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
-use crate::data::MoverSettings;
 use crate::data::capacity::MoverCount;
 use crate::guard::Mode;
 use crate::notify::PageSettings;
@@ -86,10 +86,10 @@ pub struct Args {
     )]
     pub(super) max_snapshots: Option<u16>,
 
-    /// The image and resources of the Jobs that move volume data, as JSON. The Helm chart sets this
-    /// with `data.enabled`. If unset, no data is copied to or from the store.
-    #[arg(long, env = "REPRIEVE_MOVER_SETTINGS", value_name = "JSON", value_parser = MoverSettings::parse)]
-    pub(super) mover_settings: Option<Box<MoverSettings>>,
+    /// The image and resources of the Jobs that move volume data, as JSON, or `none` to copy no data to or
+    /// from the store. The Helm chart sets this. Default: in a Pod whose store is a bucket, that Pod's image.
+    #[arg(long, env = "REPRIEVE_MOVER_SETTINGS", value_name = "JSON", value_parser = movers::Choice::parse)]
+    pub(super) mover_settings: Option<movers::Choice>,
 
     /// The number of volumes that are copied at the same time, from 1 to 1000. `auto` means two for each
     /// ready node, but at least 16, and at most 50 for each gateway.

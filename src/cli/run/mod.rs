@@ -8,6 +8,7 @@ mod initial;
 mod installation;
 mod keys_secret;
 pub(super) mod metrics;
+mod movers;
 mod ownership;
 mod startup;
 mod tasks;
@@ -32,6 +33,7 @@ use crate::cluster::client::fence::{Term, client_without_retries, fenced_client,
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
 use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown};
 use crate::guard::Mode;
+use crate::kinds::names;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
 
@@ -86,6 +88,15 @@ async fn run(args: &Args) -> Result<ExitCode> {
     let client = crate::cluster::client::connect::builder(config.clone())
         .with_context(|| format!("cannot create a client for API server {server}"))?
         .build();
+    if args.store.lacks_keys() {
+        bail!(
+            "{} has no {}, and backups contain every tenant's Secrets. To create the keys, run: kubectl \
+             reprieve init --store URL. To stay unencrypted, set the chart value keys.unencrypted, or \
+             REPRIEVE_ALLOW_UNENCRYPTED=true",
+            args.store.keys_dir.display(),
+            names::IDENTITY,
+        );
+    }
     let opened = args.store.open().await;
     let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
     store.require_ownership();
@@ -114,7 +125,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
             takeover_after: Duration::from_secs(args.store_takeover_seconds),
             keys_secret: args.keys_secret.clone(),
             max_snapshots: args.max_snapshots,
-            mover: args.mover_settings.clone(),
+            mover: None,
             data_movers: args.data_movers,
             ready: ready.clone(),
             initial: args
@@ -128,6 +139,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
         metrics,
         concurrency: args.concurrency,
         guard_mode: args.guard_mode,
+        movers: movers::Choice::of(args.mover_settings.as_ref(), &args.store.store_url),
         unconfirmed: Some(Initial::clone(&args.initial_policy)),
         elector,
     };
@@ -162,6 +174,7 @@ struct Operator {
     metrics: Arc<Metrics>,
     concurrency: u16,
     guard_mode: Mode,
+    movers: movers::Choice,
     /// The policy of the installation, until its check has started.
     unconfirmed: Option<Initial>,
     elector: Elector,
@@ -225,11 +238,17 @@ impl Operator {
             .await
     }
 
-    async fn wait_for_cluster(&self) {
+    async fn wait_for_cluster(&mut self) {
         loop {
-            let check = checks::check(&self.client, &self.server);
+            let check = async {
+                checks::check(&self.client, &self.server).await?;
+                self.movers.settings(&self.client).await
+            };
             match tokio::time::timeout(STARTUP_CHECK_TIMEOUT, check).await {
-                Ok(Ok(())) => return,
+                Ok(Ok(mover)) => {
+                    self.settings.mover = mover;
+                    return;
+                }
                 Ok(Err(missing)) => self.ready.set(Stage::Waiting(missing)),
                 Err(_) => {
                     let server = &self.server;

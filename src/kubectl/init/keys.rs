@@ -8,10 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow, bail};
 
 use super::cluster::{Entries, KEYS_SECRET};
+use crate::kinds::names::{IDENTITY, SIGNING_KEY};
 use crate::store::{Encryption, Keys, generate};
-
-pub const IDENTITY: &str = "identity.txt";
-pub const SIGNING_KEY: &str = "signing.pem";
 
 pub struct KeyFiles {
     /// The files by name.

@@ -14,7 +14,7 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use self::cluster::{KEYS_SECRET, STORE};
-use self::keys::{IDENTITY, KeyFiles, SIGNING_KEY};
+use self::keys::KeyFiles;
 use self::store_access::{StoreAccess, Wanted};
 use super::Exit;
 use super::session::Session;
@@ -22,36 +22,38 @@ use crate::cli::files::yaml;
 use crate::cli::text::printable;
 use crate::data::MoverSettings;
 use crate::kinds::format::counted;
-use crate::kinds::names::{DEFAULT_POLICY, GATEWAY, OPERATOR_NAMESPACE};
+use crate::kinds::names::{DEFAULT_POLICY, OPERATOR_NAMESPACE};
 use crate::kinds::{DeletionPolicy, KeepBackups, RestoreDrill};
 use crate::store::survey::{Sample, Survey};
 use crate::store::{Options, Store, StoreError};
 
+/// The value of `--store` for a trial.
+const TRIAL: &str = "pvc";
 const LONG_RETENTION: KeepBackups = KeepBackups { days: 7, weeks: 4, months: 12 };
-const KEYS_MOUNT: &str = "/etc/reprieve/keys";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The backup store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Its
     /// credentials are copied from your environment variables (AWS_…, GOOGLE_…, AZURE_…) into the
-    /// Secret reprieve-store, unless that exists. Default: a PVC, which is fit only for a trial.
+    /// Secret reprieve-store, unless that exists. `pvc` keeps the backups in the cluster, without files,
+    /// which is fit only for a trial.
     #[arg(long, value_name = "URL")]
-    store: Option<String>,
+    store: String,
     /// The StorageClass of the PVC for a trial. Default: the cluster's default class.
-    #[arg(long, value_name = "NAME", conflicts_with = "store")]
+    #[arg(long, value_name = "NAME")]
     storage_class: Option<String>,
     /// The directory for your copy of the keys. Keys that it already has are used.
     #[arg(long, value_name = "DIRECTORY", default_value = "reprieve-keys", value_parser = keys::directory)]
     keys_dir: PathBuf,
     /// Copy no credentials, because the operator gets its own through its ServiceAccount.
-    #[arg(long, requires = "store")]
+    #[arg(long)]
     workload_identity: bool,
     /// Do not contact the store, because only the cluster can reach it. Existing backups are then
     /// not recognized.
-    #[arg(long, requires = "store")]
+    #[arg(long)]
     skip_store_check: bool,
     /// Prepare a cluster that only restores, as in a rehearsal. Read-only credentials are enough.
-    #[arg(long, requires = "store")]
+    #[arg(long)]
     read_only: bool,
     /// Do not copy the files of PVCs to the store. Backups then have only Kubernetes objects, and the
     /// files are lost with their disks.
@@ -59,10 +61,28 @@ pub struct Args {
     no_volume_copies: bool,
 }
 
-/// The values that concern the files of PVCs.
+impl Args {
+    fn bucket(&self) -> Option<&str> {
+        (self.store != TRIAL).then_some(&self.store)
+    }
+
+    fn check(&self) -> Result<()> {
+        let needs_bucket = self.workload_identity || self.skip_store_check || self.read_only;
+        match self.bucket() {
+            None if needs_bucket => bail!(
+                "--workload-identity, --skip-store-check and --read-only need a bucket in --store"
+            ),
+            Some(_) if self.storage_class.is_some() => {
+                bail!("--storage-class needs --store {TRIAL}")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The settings for the files of PVCs. The values name only those that are off.
 #[derive(Clone, Copy)]
 struct VolumeCopies {
-    /// A restore needs the movers for earlier copies, and to test old disks.
     has_movers: bool,
     is_on: bool,
     is_drilled: bool,
@@ -71,28 +91,31 @@ struct VolumeCopies {
 
 impl VolumeCopies {
     fn new(args: &Args) -> Self {
-        let is_on = args.store.is_some() && !args.no_volume_copies;
-        Self { has_movers: is_on, is_on, is_drilled: is_on, keeps_last_snapshot: is_on }
+        let is_on = args.bucket().is_some() && !args.no_volume_copies;
+        Self { has_movers: is_on, is_on, is_drilled: true, keeps_last_snapshot: true }
     }
 
-    /// An installation keeps its settings.
+    /// An installation keeps what it has turned off.
     async fn installed(session: &Session) -> Result<Self> {
-        let has_movers = cluster::has_deployment(session, GATEWAY).await?;
         let policies = session.list(|it: &DeletionPolicy| it.name_any() == DEFAULT_POLICY).await?;
         let drills = session.list(|it: &RestoreDrill| it.name_any() == "monthly").await?;
-        let is_on = has_movers && policies.iter().all(|it| it.spec.copy_volumes);
-        let is_drilled = has_movers && drills.first().map_or(is_on, |it| it.spec.data);
-
         let environment = cluster::operator_environment(session).await?;
-        let movers =
-            environment.get("REPRIEVE_MOVER_SETTINGS").and_then(|it| MoverSettings::parse(it).ok());
-        let keeps_last_snapshot = movers.is_some_and(|it| it.keep_last_snapshot);
-        Ok(Self { has_movers, is_on, is_drilled, keeps_last_snapshot })
+
+        let setting = environment.get("REPRIEVE_MOVER_SETTINGS");
+        let has_movers = setting.is_none_or(|it| it != "none");
+        let movers = setting.and_then(|it| MoverSettings::parse(it).ok());
+        Ok(Self {
+            has_movers,
+            is_on: has_movers && policies.iter().all(|it| it.spec.copy_volumes),
+            is_drilled: movers.is_none() || drills.iter().all(|it| it.spec.data),
+            keeps_last_snapshot: movers.is_none_or(|it| it.keep_last_snapshot),
+        })
     }
 }
 
 pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
-    let provider = args.store.as_deref().map(credentials::provider).transpose()?;
+    args.check()?;
+    let provider = args.bucket().map(credentials::provider).transpose()?;
     cluster::check(session).await?;
 
     let in_cluster = cluster::secret(session, KEYS_SECRET).await?;
@@ -101,7 +124,7 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     let is_installed = cluster::has_deployment(session, "reprieve").await?;
     let has_credentials = is_installed && !cluster::has_trial_store(session).await?;
 
-    let copies = match has_credentials && args.store.is_some() {
+    let copies = match has_credentials && args.bucket().is_some() {
         true => VolumeCopies::installed(session).await?,
         false => VolumeCopies::new(args),
     };
@@ -112,13 +135,13 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     }
 
     let mut survey = Survey::default();
-    let mut values = values(args, &keys, copies)?;
+    let mut values = values(args, copies);
     // An existing policy keeps its own retention.
     if !is_installed {
         values["policy"] = json!({ "spec": { "keepBackups": LONG_RETENTION } });
     }
     let mut new_settings = None;
-    if let Some((url, provider)) = args.store.as_deref().zip(provider) {
+    if let Some((url, provider)) = args.bucket().zip(provider) {
         let wanted =
             Wanted { workload_identity: args.workload_identity, read_only: args.read_only };
         let mut access = StoreAccess::find(session, wanted, provider, has_credentials).await?;
@@ -178,7 +201,7 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     match is_on && copies.has_movers {
         true => eprintln!("Backups copy the files of every PVC that can have a CSI snapshot."),
         false => eprintln!(
-            "warning: backups do not copy the files of PVCs by default. See docs/backups.md#volume-data"
+            "warning: backups do not copy the files of PVCs. See docs/backups.md#volume-data"
         ),
     }
     print_next_steps(args, &survey, is_installed);
@@ -240,30 +263,32 @@ async fn check_trial_store(session: &Session, args: &Args, keys: &KeyFiles) -> R
     }
 
     eprintln!(
-        "warning: without --store, the backups are on a PVC and are lost with this cluster. Use \
+        "warning: with --store pvc, the backups are on a PVC and are lost with this cluster. Use \
          that only for a trial."
     );
     Ok(())
 }
 
-fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
-    let store = match (&args.store, &args.storage_class) {
+fn values(args: &Args, copies: VolumeCopies) -> Value {
+    let store = match (args.bucket(), &args.storage_class) {
         (Some(url), _) if args.read_only => json!({ "url": url, "readOnly": true }),
         (Some(url), _) => json!({ "url": url }),
         (None, Some(class)) => json!({ "pvc": { "enabled": true, "storageClass": class } }),
         (None, None) => json!({ "pvc": { "enabled": true } }),
     };
 
-    Ok(json!({
-        "store": store,
-        "settings": {
-            "REPRIEVE_AGE_RECIPIENTS": keys.encryption()?.names().join(","),
-            "REPRIEVE_AGE_IDENTITY_FILES": format!("{KEYS_MOUNT}/{IDENTITY}"),
-            "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
-        },
-        "data": { "enabled": copies.has_movers, "keepLastSnapshot": copies.keeps_last_snapshot },
-        "drill": { "enabled": !args.read_only, "data": copies.is_drilled },
-    }))
+    let mut values = json!({ "store": store });
+    for (section, switch, is_on) in [
+        ("data", "enabled", copies.has_movers || args.bucket().is_none()),
+        ("data", "keepLastSnapshot", copies.keeps_last_snapshot),
+        ("drill", "enabled", !args.read_only),
+        ("drill", "data", copies.is_drilled),
+    ] {
+        if !is_on {
+            values[section][switch] = json!(false);
+        }
+    }
+    values
 }
 
 fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {

@@ -90,6 +90,8 @@ async fn start(sandbox: &Sandbox, kubeconfig: &Path, args: &[&str]) -> Result<Op
             flag("kubeconfig", kubeconfig),
             flag("store-url", sandbox.store_url()),
             flag("listen", listen.to_string()),
+            // A caller that wants keys names them in `args`.
+            "--allow-unencrypted".into(),
         ];
         if !args.iter().any(|arg| arg.starts_with("--leader-elect")) {
             command.extend(LEASE.map(OsString::from));

@@ -160,7 +160,7 @@ impl Cluster {
         let ledger = sandbox.dir().join("ledger");
         fs::create_dir(&ledger)?;
         fs::set_permissions(&ledger, fs::Permissions::from_mode(0o777))?;
-        sandbox.install_chart(&["--set=data.enabled=true"]).await?;
+        sandbox.install_chart(&[]).await?;
         sandbox.keep_backups_for_a_year().await?;
         Ok(Self(sandbox))
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::options::{ADDRESS, Directories};
@@ -15,7 +15,7 @@ use crate::sandbox::certs::write_private;
 use crate::sandbox::cluster::Sandbox;
 use crate::sandbox::install::finish;
 use crate::sandbox::process::output;
-use crate::store::{Encryption, generate};
+use crate::store::generate;
 
 impl Sandbox {
     /// Installs the Helm chart on the real node, with an image of this sandbox's `reprieve` binary
@@ -29,8 +29,6 @@ impl Sandbox {
         let step = self.progress.step("installing the Helm chart");
         let identity = key(&dirs.storage, "identity.txt", || Ok(generate::identity()))?;
         let signing = key(&dirs.storage, "signing.pem", || Ok(generate::signing_key()?))?;
-        let encryption = Encryption::of_identities(identity.as_bytes());
-        let recipient = encryption.map_err(|why| anyhow!("identity.txt: {why}"))?.names().remove(0);
         let store = json!({
             "AWS_ENDPOINT": format!("http://{ADDRESS}:8333"), "AWS_ALLOW_HTTP": "true",
             "AWS_REGION": "us-east-1",
@@ -46,7 +44,6 @@ impl Sandbox {
         helm.args(["install", "reprieve", "--namespace", OPERATOR_NAMESPACE, "--wait"]);
         helm.arg(dirs.checkout.join("charts/reprieve"));
         helm.arg("--values").arg(dirs.config().join("values.yaml"));
-        helm.arg("--set").arg(format!("settings.REPRIEVE_AGE_RECIPIENTS={recipient}"));
         helm.args(helm_args);
         tokio::task::spawn_blocking(move || output(&mut helm)).await??;
         finish(&self.admin()).await?;

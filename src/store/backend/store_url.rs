@@ -64,6 +64,11 @@ fn without_secrets(text: &str) -> String {
     format!("{scheme}{}{shown}{}", mark(start > 0), mark(end < rest.len()))
 }
 
+/// Whether the URL names a bucket, which every Pod can reach, and not a directory.
+pub fn is_bucket(text: &str) -> bool {
+    parse(text).is_ok_and(|url| url.scheme() != "file")
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

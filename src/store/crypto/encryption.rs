@@ -103,8 +103,13 @@ impl Encryption {
     pub fn of_identities(content: &[u8]) -> Result<Self, &'static str> {
         let mut encryption = Self::default();
         encryption.add_identities(&text_file::cleaned(content))?;
-        encryption.recipients = encryption.identities.iter().map(Identity::to_public).collect();
+        encryption.encrypt_to_identities();
         Ok(encryption)
+    }
+
+    /// Encrypts to every identity that is loaded so far.
+    pub fn encrypt_to_identities(&mut self) {
+        self.recipients.extend(self.identities.iter().map(Identity::to_public));
     }
 
     pub fn is_enabled(&self) -> bool {

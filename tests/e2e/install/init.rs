@@ -9,7 +9,6 @@ use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use crate::plugin::PluginUser;
-use crate::support::checks::text;
 use crate::support::cluster::new_sandbox;
 use crate::support::s3::{S3, settings};
 use crate::support::s3_variants::{Habit, with_habit};
@@ -77,7 +76,8 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
 
     // A failed check leaves nothing behind.
     laptop.init("--store s3://mistyped/reprieve", 1, &["mistyped", "--skip-store-check"]);
-    laptop.init("--storage-class gold", 1, &["no StorageClass gold", "--store"]);
+    laptop.init("", 2, &["--store"]);
+    laptop.init("--store pvc --storage-class gold", 1, &["no StorageClass gold", "--store"]);
     laptop.init(&format!("{STORE} --as nobody"), 1, &["cluster-admin"]);
     admin.kubectl("get namespace reprieve-system").expect_error(&["NotFound"]);
     assert_eq!(fs::read_dir(home).unwrap().count(), 0);
@@ -88,16 +88,10 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let created = secrets();
     let mode = fs::metadata(home.join("reprieve-keys/identity.txt")).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0);
-    assert_eq!(values["policy"]["create"], true);
-    assert_eq!(
-        values["data"],
-        json!({"enabled": true, "keepLastSnapshot": true, "gateway": {"minReplicas": 2}})
-    );
+    assert_eq!(values["policy"]["spec"]["keepBackups"]["months"], 12);
+    assert_eq!(values["data"], json!({"gateway": {"minReplicas": 2}}));
     let declined = laptop.init(&format!("{STORE} --no-volume-copies"), 0, &["do not copy"]);
-    for (values, copies) in [(&values, true), (&declined, false)] {
-        assert_eq!(values["policy"]["spec"]["copyVolumes"], copies);
-        assert_eq!(values["drill"]["data"], copies);
-    }
+    assert_eq!(declined["data"], json!({"enabled": false}));
 
     // Later runs take the keys of the cluster.
     assert_eq!(laptop.init(STORE, 0, &[]), values);
@@ -109,7 +103,7 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     assert_eq!(laptop.keys("reprieve-keys"), keys);
 
     // A new cluster needs the keys of the backups that are in the store.
-    back_up(&s3, &home.join("reprieve-keys"), &values).await;
+    back_up(&s3, &home.join("reprieve-keys")).await;
     admin.kubectl("delete secret --all -n reprieve-system").expect_ok();
     laptop.init(&format!("{STORE} --keys-dir new"), 1, &["1 Site", "new keys could not read"]);
     laptop.init(&format!("{STORE} --keys-dir copy"), 1, &["with other keys"]);
@@ -189,7 +183,7 @@ async fn doctor_says_what_a_store_without_conditions_cannot_guarantee() {
 
     let listen = reprieve::sandbox::free_address().unwrap().to_string();
     let mut command = sandbox.command(REPRIEVE, &sandbox.operator_kubeconfig());
-    command.args(["run", "--store-url=s3://backups", "--listen", &listen]);
+    command.args(["run", "--allow-unencrypted", "--store-url=s3://backups", "--listen", &listen]);
     command.envs(settings(with_habit(&s3, Habit::IgnoresConditions).await));
     let log = fs::File::create(sandbox.dir().join("pod.log")).unwrap();
     let _operator = super::Pod { process: command.stderr(log).spawn().unwrap(), listen };
@@ -204,11 +198,13 @@ async fn doctor_says_what_a_store_without_conditions_cannot_guarantee() {
 }
 
 /// Takes a backup with these keys in another cluster, and copies its store into the bucket.
-async fn back_up(s3: &S3, keys: &Path, values: &Value) {
+async fn back_up(s3: &S3, keys: &Path) {
     let sandbox = new_sandbox().await.unwrap();
     sandbox.install().await.unwrap();
+    let identity = fs::read(keys.join("identity.txt")).unwrap();
+    let recipients = reprieve::store::Encryption::of_identities(&identity).unwrap().names();
     let flags = [
-        format!("--age-recipient={}", text(&values["settings"]["REPRIEVE_AGE_RECIPIENTS"])),
+        format!("--age-recipient={}", recipients[0]),
         format!("--age-identity-file={}/identity.txt", keys.display()),
         format!("--signing-key-file={}/signing.pem", keys.display()),
     ];

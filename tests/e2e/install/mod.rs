@@ -99,10 +99,12 @@ fn all_methods_produce_the_same_objects(sandbox: &Sandbox, store: &str) {
     expect_same(&run(Path::new(REPRIEVE), &["manifests"]), &all);
 
     let policies = "--api-versions=admissionregistration.k8s.io/v1/MutatingAdmissionPolicy,reprieve.dev/v1alpha1/RestoreDrill";
-    let args = format!("template {RELEASE} {CHART} --set store.url={store} {policies}");
+    let args = format!(
+        "template {RELEASE} {CHART} --set store.url=s3://b {policies} --kube-version=1.34.0"
+    );
     let mut rendered = objects(&helm(sandbox, &args).expect("the chart renders"));
     // Only the chart has these three objects. It has no Namespace, because Helm creates that.
-    let settings = rendered.remove("ConfigMap reprieve").expect("settings");
+    rendered.remove("ConfigMap reprieve").expect("settings");
     rendered.remove("RestoreDrill monthly").expect("a drill");
     rendered.remove("Pod reprieve-test").expect("a test");
     let mut expected = all.clone();
@@ -128,21 +130,44 @@ fn all_methods_produce_the_same_objects(sandbox: &Sandbox, store: &str) {
     assert_eq!(flags["REPRIEVE_KEYS_SECRET"], "vault-keys");
 
     let printed = run(Path::new(REPRIEVE), &["manifests", &format!("--store-url={store}")]);
-    assert_eq!(printed["ConfigMap reprieve"]["data"], settings["data"]);
+    let in_directory = format!("{args} --set store.url={store}");
+    let in_directory = objects(&helm(sandbox, &in_directory).expect("the chart renders"));
+    assert_eq!(printed["ConfigMap reprieve"]["data"], in_directory["ConfigMap reprieve"]["data"]);
+    for without_bucket in [&printed, &in_directory] {
+        assert!(!without_bucket.contains_key("Deployment reprieve-gateway"));
+    }
+
+    let monitors = "--api-versions=monitoring.coreos.com/v1/ServiceMonitor,monitoring.coreos.com/v1/PrometheusRule";
+    for (flags, has_rules) in [("", true), ("--set prometheusRule.enabled=false", false)] {
+        let monitored = helm(sandbox, &format!("{args} {monitors} {flags}"));
+        let monitored = objects(&monitored.expect("the chart renders"));
+        assert!(monitored.contains_key("ServiceMonitor reprieve"));
+        assert_eq!(monitored.contains_key("PrometheusRule reprieve"), has_rules);
+    }
 
     // The mutating policies, which need Kubernetes 1.36, can be omitted.
     let older = run(Path::new(REPRIEVE), &["manifests", "--before-1-36"]);
     assert!(!older.keys().any(|name| name.contains("Mutating")));
     assert_eq!(older.len() + 4, all.len());
-    let overlay = tempfile::tempdir().expect("a directory");
-    let lists = json!({
-        "resources": [relative(overlay.path(), deploy)],
-        "components": [relative(overlay.path(), &format!("{deploy}/before-1.36"))],
-    });
-    fs::write(overlay.path().join("kustomization.yaml"), lists.to_string())
-        .expect("the file is written");
-    let dir = overlay.path().display().to_string();
-    expect_same(&run(&sandbox.kubectl(), &["kustomize", &dir]), &older);
+    let with_component = |name: &str| {
+        let overlay = tempfile::tempdir().expect("a directory");
+        let lists = json!({
+            "resources": [relative(overlay.path(), deploy)],
+            "components": [relative(overlay.path(), &format!("{deploy}/{name}"))],
+        });
+        fs::write(overlay.path().join("kustomization.yaml"), lists.to_string())
+            .expect("the file is written");
+        run(&sandbox.kubectl(), &["kustomize", &overlay.path().display().to_string()])
+    };
+    expect_same(&with_component("before-1.36"), &older);
+    let mut without_settings = printed;
+    without_settings.remove("ConfigMap reprieve");
+    expect_same(&with_component("without-gateway"), &without_settings);
+    assert!(
+        !json!(with_component("openshift").values().collect::<Vec<_>>())
+            .to_string()
+            .contains("65532")
+    );
 }
 
 /// Returns the relative path from a directory to an absolute path, as kustomize requires.
@@ -155,7 +180,14 @@ fn relative(from: &Path, to: &str) -> String {
 /// Invalid values fail with a message that names the problem, and nothing is installed.
 fn rejects_invalid_values(sandbox: &Sandbox, store: &str) {
     let set = format!("--set store.url={store}");
+    let policy = |field: &str| {
+        format!("install {RELEASE} {CHART} {set} --set keys.unencrypted=true,policy.spec.{field}")
+    };
     let cases = [
+        (format!("install {RELEASE} {CHART} {set}"), "kubectl reprieve init --store"),
+        (policy("recyclebin.changes=true"), "policy.spec.recyclebin is unknown"),
+        (policy("recycleBin.keepSeconds=7d"), "keepSeconds must have the type integer"),
+        (policy("alerts.alertmanager.url=http://alerts"), "cannot have alerts"),
         (format!("install {RELEASE} {CHART} --create-namespace"), "--set store.url="),
         (
             format!("install reprieve -n tools {CHART} --create-namespace {set}"),
@@ -334,10 +366,11 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     rejects_invalid_values(&sandbox, &store);
     needs_an_administrator(&sandbox, &store);
 
-    let set = format!("--set store.url={store} --wait --timeout {WAIT_TIMEOUT:?}");
+    let set =
+        format!("--set store.url={store},keys.unencrypted=true --wait --timeout {WAIT_TIMEOUT:?}");
     let install = format!("install {RELEASE} {CHART} --create-namespace {set}");
     let output = helm(&sandbox, &install).expect("the chart installs");
-    assert!(output.contains("REPRIEVE_AGE_RECIPIENTS"), "{output}");
+    assert!(output.contains("not encrypted"), "{output}");
     let operator = Pod::start(&sandbox);
     sandbox.wait_for_admission().await.expect("the guard is enforced");
 
@@ -357,6 +390,11 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let another = format!("install second -n reprieve-system {CHART} {set}");
     let output = helm(&sandbox, &another).expect_err("a release already exists");
     assert!(output.contains("helm upgrade reprieve"), "{output}");
+
+    // The operator has created the policy, which no value changes any more.
+    let longer = format!("upgrade {RELEASE} {CHART} {set} --set policy.spec.keepBackups.days=9");
+    let output = helm(&sandbox, &longer).expect_err("the value cannot take effect");
+    assert!(output.contains("kubectl patch deletionpolicy default"), "{output}");
 
     // Upgrades and rollbacks change the chart's values and leave tenant objects alone.
     let drill = admin.wait_until("restoredrill monthly", "its creation", Value::is_object);
@@ -399,7 +437,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let operator = Pod::start(&sandbox);
     sandbox.wait_for_admission().await.expect("the guard is enforced");
     adopt::after_a_reinstallation(&sandbox, &admin);
-    assert_eq!(admin.get("dpol default")["spec"]["recycleBin"]["keepSeconds"], 604_800);
+    assert_eq!(admin.get("dpol default")["spec"]["environment"], "Production");
     drop(operator);
     helm(&sandbox, &format!("uninstall {RELEASE} --wait")).expect("the release is uninstalled");
     as_documented(&sandbox);
@@ -426,7 +464,15 @@ fn as_documented(sandbox: &Sandbox) {
         ("HOME", sandbox.dir().display().to_string()),
         ("REGISTRY", "registry.example".to_owned()),
     ];
-    let programs = [("helm", format!("exec {helm} \"$@\""))];
+    // No operator runs here, so the drill never becomes ready.
+    let programs = [("helm", format!("exec {helm} \"$@\" --wait=false"))];
+    let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/keys");
+    let files = format!(
+        "--from-file=identity.txt={keys}/test-age-identity.txt --from-file=signing.pem={keys}/test-signing-key.pem"
+    );
+    User::admin(sandbox)
+        .kubectl(&format!("create secret generic reprieve-keys -n reprieve-system {files}"))
+        .expect_ok();
     let shell = doc_commands::Shell::new(dir.path(), &programs, &environment);
     let mut blocks = doc_commands::commands("docs/install.md");
     blocks.retain(|block| block.text.starts_with("helm "));
@@ -454,6 +500,8 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_STORE_URL",
         "REPRIEVE_STORE_READ_ONLY",
         "REPRIEVE_KEYS_SECRET",
+        "REPRIEVE_KEYS_DIR",
+        "REPRIEVE_ALLOW_UNENCRYPTED",
         "REPRIEVE_GUARD_MODE",
         "REPRIEVE_INITIAL_DRILL",
         "REPRIEVE_INITIAL_POLICY",

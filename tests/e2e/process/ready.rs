@@ -22,6 +22,7 @@ fn start(fixture: &Fixture, name: &str, kubeconfig: &Path) -> StartingOperator {
     drop(listener);
     let args = [
         "run".to_owned(),
+        "--allow-unencrypted".to_owned(),
         format!("--kubeconfig={}", kubeconfig.display()),
         format!("--store-url={}", fixture.sandbox.store_url()),
         format!("--listen={listen}"),

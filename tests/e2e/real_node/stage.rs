@@ -79,12 +79,20 @@ impl Stage {
         // The test decides when a second cluster gets the store, which the journal needs.
         let is_first = node.storage.as_ref().is_none_or(|it| !it.join("keys").exists());
         let stage = Self::on(node).await?;
-        stage.sandbox.install_chart(helm_args).await.expect("install the chart");
-        stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
+        stage.install(helm_args).await;
         if is_first {
             stage.sandbox.wait_for_journal().await.expect("the journal starts");
         }
         Some(stage)
+    }
+
+    /// Installs the chart for a test of one source of data at a time. Its arguments decide whether there are movers and
+    /// base snapshots, and each Site whether it is copied. The tests of `first_pages` and `defaults` keep the defaults.
+    pub async fn install(&self, helm_args: &[&str]) {
+        let off = "--set=data.enabled=false,data.keepLastSnapshot=false,drill.data=false";
+        self.sandbox.install_chart(&[&[off], helm_args].concat()).await.expect("install the chart");
+        self.sandbox.keep_backups_for_a_year().await.expect("set the retention");
+        self.patch("deletionpolicy/default", r#"{"spec":{"copyVolumes":false}}"#);
     }
 
     /// Like [`Self::start`], for a test that needs a disk to be deleted with its PVC, or that changes a volume's policy.

@@ -21,8 +21,7 @@ impl Stage {
 
         let stage = Self::on(node).await?;
         stage.admin.apply(&release().to_string()).expect_ok();
-        stage.sandbox.install_chart(&[]).await.expect("install the chart");
-        stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
+        stage.install(&[]).await;
         stage.sandbox.wait_for_journal().await.expect("the journal starts");
 
         let probe = json!({

@@ -22,8 +22,7 @@ pub async fn start(helm_args: &[&str]) -> Option<Stage> {
     node.add_root_image("databases", image_root("databases", &[]).expect("unpack the databases"));
 
     let stage = Stage::on(node).await?;
-    stage.sandbox.install_chart(helm_args).await.expect("install the chart");
-    stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
+    stage.install(helm_args).await;
     // Automatic backups would cost time, and compete with those that the cases take.
     stage
         .patch("deletionpolicy/default", r#"{"spec": {"backupOnChange": {"intervalSeconds": 0}}}"#);

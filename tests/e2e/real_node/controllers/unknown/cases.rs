@@ -12,8 +12,7 @@ use crate::support::checks::{elements, text};
 use crate::support::user::{User, condition, expect_condition, request};
 
 pub async fn install_chart(stage: &Stage) {
-    stage.sandbox.install_chart(&[]).await.expect("install the chart");
-    stage.sandbox.keep_backups_for_a_year().await.expect("set the retention");
+    stage.install(&[]).await;
     stage.sandbox.wait_for_journal().await.expect("the journal starts");
 }
 
