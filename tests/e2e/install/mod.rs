@@ -3,9 +3,11 @@
 
 mod adopt;
 mod init;
+mod released_cluster;
 mod released_store;
 mod upgrade;
 mod upgraded_accident;
+mod upgraded_deletions;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reprieve::api;
+use reprieve::kinds;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ const TENANT_KINDS: &str = "secrets,configmaps,services,deployments,rolebindings
 const OWN_KINDS: &str =
     "sites,apps,backups,deletionpolicies,deletionrequests,restores,restoredrills";
 
-fn golden(name: &str) -> PathBuf {
+pub fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
 }
 
@@ -157,13 +157,13 @@ async fn expect_every_field(release: &str) {
         }
 
         match kind {
-            "Site" => parse::<api::Site>(old),
-            "App" => parse::<api::App>(old),
-            "Backup" => parse::<api::Backup>(old),
-            "DeletionPolicy" => parse::<api::DeletionPolicy>(old),
-            "DeletionRequest" => parse::<api::DeletionRequest>(old),
-            "Restore" => parse::<api::Restore>(old),
-            _ => parse::<api::RestoreDrill>(old),
+            "Site" => parse::<kinds::Site>(old),
+            "App" => parse::<kinds::App>(old),
+            "Backup" => parse::<kinds::Backup>(old),
+            "DeletionPolicy" => parse::<kinds::DeletionPolicy>(old),
+            "DeletionRequest" => parse::<kinds::DeletionRequest>(old),
+            "Restore" => parse::<kinds::Restore>(old),
+            _ => parse::<kinds::RestoreDrill>(old),
         }
     }
 }

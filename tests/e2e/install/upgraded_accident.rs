@@ -1,4 +1,4 @@
-//! An accident that an earlier release has caught, and that this version must recover from. It leaves
+//! An accident that the latest release has caught, and that this version must recover from. It leaves
 //! volumes in the recycle bin, a journal and a freeze, beside a Site under a legal hold.
 
 use std::time::Duration;
@@ -7,7 +7,7 @@ use chrono::Utc;
 use reprieve::sandbox::Sandbox;
 use serde_json::Value;
 
-use super::upgrade::volume_and_claim;
+use super::upgraded_deletions::volume_and_claim;
 use crate::plugin::PluginUser;
 use crate::restore::new_cluster::{back_up, ready};
 use crate::support::checks::text;
@@ -19,7 +19,6 @@ const NEXT_DELETION: &str = "delete secret password -n sued --dry-run=server";
 pub struct Accident {
     undo: String,
     volume_uids: [Value; 2],
-    has_change: bool,
 }
 
 fn volume_uid(admin: &User, site: &str) -> Value {
@@ -29,8 +28,7 @@ fn volume_uid(admin: &User, site: &str) -> Value {
 }
 
 impl Accident {
-    /// With `has_change`, the accident also overwrites a Secret.
-    pub fn cause(sandbox: &Sandbox, has_change: bool) -> Self {
+    pub fn cause(sandbox: &Sandbox) -> Self {
         let admin = User::admin(sandbox);
         let run = |line: &str| _ = admin.kubectl(line).expect_ok();
         let wait_for = |object: &str, type_: &str, fragment: &str| {
@@ -62,17 +60,15 @@ impl Accident {
             "undo --since={} --site first --site second --yes",
             Utc::now().format("%FT%TZ")
         );
-        if has_change {
-            run(r#"patch secret password -n second -p {"stringData":{"value":"wrong"}}"#);
-            admin.wait_until("site second", "a change in the journal", |_| {
-                let files = std::fs::read_dir(sandbox.store_dir().join("sites/site-12/bin"));
-                files
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .any(|it| it.file_name().to_string_lossy().contains("change"))
-            });
-        }
+        run(r#"patch secret password -n second -p {"stringData":{"value":"wrong"}}"#);
+        admin.wait_until("site second", "a change in the journal", |_| {
+            let files = std::fs::read_dir(sandbox.store_dir().join("sites/site-12/bin"));
+            files
+                .into_iter()
+                .flatten()
+                .flatten()
+                .any(|it| it.file_name().to_string_lossy().contains("change"))
+        });
         run("delete secret/password pvc/data -n first");
         run("delete pvc/data -n second");
         wait_for("dpol default", "Tripped", "Frozen");
@@ -83,7 +79,7 @@ impl Accident {
             sandbox.store_dir().join("sites/site-11/bin").exists()
                 && !admin.kubectl(NEXT_DELETION).ok
         });
-        Self { undo, volume_uids, has_change }
+        Self { undo, volume_uids }
     }
 
     pub fn recover(self, sandbox: &Sandbox) {
@@ -99,13 +95,11 @@ impl Accident {
         oncall.expect_line(&self.undo, 0, &["2 of 2 sites"]);
         assert_eq!(DAMAGED.map(|site| volume_uid(&admin, site)), self.volume_uids);
         assert_eq!(admin.get("secret password -n first")["data"]["value"], "b2xk");
-        if self.has_change {
-            let value = || admin.get("secret password -n second")["data"]["value"].take();
-            assert_ne!(value(), "b2xk");
-            for _ in 0..2 {
-                oncall.expect_line(&format!("{} --changes", self.undo), 0, &[]);
-                assert_eq!(value(), "b2xk");
-            }
+        let value = || admin.get("secret password -n second")["data"]["value"].take();
+        assert_ne!(value(), "b2xk");
+        for _ in 0..2 {
+            oncall.expect_line(&format!("{} --changes", self.undo), 0, &[]);
+            assert_eq!(value(), "b2xk");
         }
 
         admin.kubectl(NEXT_DELETION).expect_denied(&["frozen"]);
