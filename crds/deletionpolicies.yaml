@@ -371,8 +371,8 @@ spec:
                 type: object
               breaker:
                 description: |-
-                  Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
-                  unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+                  Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. It is
+                  on unless `mode` is `Off`.
                 nullable: true
                 properties:
                   exemptUsers:
@@ -393,9 +393,7 @@ spec:
                       - "Off"
                       - Alert
                       - Freeze
-                    description: |-
-                      `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
-                      Sites until a person lifts that. Defaults to `Alert`.
+                    description: What the circuit breaker does when it trips.
                     nullable: true
                     type: string
                   sites:

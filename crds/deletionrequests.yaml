@@ -1154,10 +1154,12 @@ spec:
                                 type: object
                             type: object
                           breaker:
+                            default:
+                              sites: 5
+                              windowSeconds: 600
                             description: |-
-                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
-                              unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
-                            nullable: true
+                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. It is
+                              on unless `mode` is `Off`.
                             properties:
                               exemptUsers:
                                 description: |-
@@ -1171,14 +1173,12 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: set
                               mode:
-                                default: Alert
-                                description: |-
-                                  `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
-                                  Sites until a person lifts that. Defaults to `Alert`.
+                                description: What the circuit breaker does when it trips.
                                 enum:
                                 - "Off"
                                 - Alert
                                 - Freeze
+                                nullable: true
                                 type: string
                               sites:
                                 default: 5

@@ -166,7 +166,7 @@ async fn idle_cost(sandbox: &Sandbox) -> Result<()> {
     patch(
         client,
         policy(),
-        json!({"spec": {"breaker": null, "recycleBin": {"keepSeconds": 0}, "protectCrds": false}}),
+        json!({"spec": {"breaker": {"mode": "Off"}, "recycleBin": {"keepSeconds": 0}, "protectCrds": false}}),
     )
     .await?;
     in_parallel((0..CRDS).map(async |n| {

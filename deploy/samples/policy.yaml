@@ -24,9 +24,6 @@ spec:
     overrideApprovals: 3
   # Some backups are kept for a year. The other protections are on without a field.
   keepBackups: {days: 7, weeks: 4, months: 12}
-  # Alert when deletions damage five Sites within ten minutes.
-  breaker:
-    mode: Alert
   alerts:
     alertmanager:
       url: http://alertmanager-operated.monitoring.svc:9093

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 
 use crate::cluster::objects::breaker::{BreakerState, Trip};
+use crate::guard::Mode;
 use crate::kinds::format::{counted, duration};
-use crate::kinds::{Breaker, BreakerMode, ConditionStatus, Reason, Time, Unfreeze};
+use crate::kinds::{Breaker, BreakerMode, ConditionStatus, DeletionPolicy, Reason, Time, Unfreeze};
 
 const MAX_NAMED: usize = 5;
 /// A script deletes other objects before the first one that counts.
@@ -25,7 +26,22 @@ pub struct Counter {
     pub hits: HashMap<String, Hit>,
 }
 
+/// Returns the settings with their mode, unless the breaker is off. A guard that only warns gets no freeze by default.
+pub fn settings(policy: Option<&DeletionPolicy>, guard: Mode) -> Option<Breaker> {
+    let mut settings = policy.map_or(Some(Breaker::default()), |it| it.spec.breaker().cloned())?;
+    settings.mode.get_or_insert(match guard {
+        Mode::Enforce => BreakerMode::Freeze,
+        Mode::Warn => BreakerMode::Alert,
+    });
+    Some(settings)
+}
+
 impl Counter {
+    /// Whether a hit in one more Site trips the breaker.
+    pub fn is_one_short(&self, settings: &Breaker) -> bool {
+        self.state.trip.is_none() && self.hits.len() as i64 + 1 >= settings.sites
+    }
+
     /// After a trip, a second hit in a Site extends the period to undo.
     pub fn counts(&self, site: &str) -> bool {
         self.state.paused_until.is_none()
@@ -47,8 +63,7 @@ impl Counter {
         self.state.paused_until.take_if(|it| *it <= now);
         match settings.filter(|it| self.hits.len() as i64 >= it.sites) {
             Some(it) => {
-                self.state.trip.get_or_insert_with(|| trip(&self.hits, now)).frozen |=
-                    it.mode == BreakerMode::Freeze
+                self.state.trip.get_or_insert_with(|| trip(&self.hits, now)).frozen |= it.freezes()
             }
             // Only a person lifts a freeze. A sync may have changed or deleted the policy.
             None => _ = self.state.trip.take_if(|it| !it.frozen && !is_recent(it.time)),
@@ -128,11 +143,31 @@ mod tests {
     }
 
     #[test]
+    fn only_an_explicit_mode_or_a_warning_guard_prevents_a_freeze() {
+        use BreakerMode::{Alert, Freeze};
+        use serde_json::json;
+
+        for (breaker, guard, expected) in [
+            (json!(null), Mode::Enforce, Some(Freeze)),
+            (json!({"sites": 9}), Mode::Enforce, Some(Freeze)),
+            (json!({"sites": 9}), Mode::Warn, Some(Alert)),
+            (json!({"mode": "Alert"}), Mode::Enforce, Some(Alert)),
+            (json!({"mode": "Freeze"}), Mode::Warn, Some(Freeze)),
+            (json!({"mode": "Off"}), Mode::Enforce, None),
+        ] {
+            let spec = serde_json::from_value(json!({"breaker": breaker})).unwrap();
+            let found = settings(Some(&DeletionPolicy::new("default", spec)), guard);
+            assert_eq!(found.and_then(|it| it.mode), expected, "{breaker} {guard:?}");
+        }
+        assert!(settings(None, Mode::Enforce).unwrap().freezes());
+    }
+
+    #[test]
     fn a_freeze_outlasts_the_window_and_the_policy() {
         let counter = &mut Counter::default();
         hit(
             counter,
-            &Breaker { mode: BreakerMode::Freeze, ..Breaker::default() },
+            &Breaker { mode: Some(BreakerMode::Freeze), ..Breaker::default() },
             &[1, 2, 3, 4, 5],
         );
         counter.update(None, at(100_000));

@@ -1,10 +1,11 @@
 //! Tells a deletion that damages a Site from ordinary work. Pure.
 
-use kube::core::ObjectMeta;
+use kube::core::{DynamicObject, ObjectMeta};
 use serde_json::{Value, json};
 
+use crate::cluster::objects::outline::repository;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
-use crate::kinds::Time;
+use crate::kinds::{Time, names};
 
 /// An upgrade deletes a renamed workload within this time after it has created the new one.
 const RENAME_SECONDS: i64 = 300;
@@ -18,15 +19,30 @@ pub fn is_lasting(live: &Value) -> bool {
 }
 
 /// Whether `other`, of the same kind and namespace, makes the deletion of a lasting object harmless. Any PVC or Secret that
-/// remains does, and so does a workload that has just replaced it under another name.
+/// remains does, and so does a workload that has just replaced it.
 pub fn is_excused_by(kind: &str, deleted: &ObjectMeta, other: &ObjectMeta, now: Time) -> bool {
     let is_new = other.creation_timestamp > deleted.creation_timestamp
         && other.creation_timestamp.iter().any(|it| now.seconds_since(it.into()) <= RENAME_SECONDS);
+    let is_same_name = other.name == deleted.name;
     // An App or a StatefulSet recreates a deleted name at once, without its data.
-    other.name != deleted.name
+    let is_of_app = deleted.labels.iter().any(|it| it.contains_key(names::LABEL_APP));
+    !(is_same_name && (is_of_app || kind == "PersistentVolumeClaim"))
         && other.deletion_timestamp.is_none()
         && is_lasting(&json!({ "kind": kind, "metadata": other }))
-        && (matches!(kind, "PersistentVolumeClaim" | "Secret") || is_new)
+        && (matches!(kind, "PersistentVolumeClaim" | "Secret") || is_new || is_same_name)
+}
+
+/// Identifies what the spec of a Deployment runs, in any version.
+pub fn program(spec: &Value) -> String {
+    let container = &spec["template"]["spec"]["containers"][0];
+    let image = repository(container["image"].as_str().unwrap_or_default());
+    json!([image, container["command"], container["args"]]).to_string()
+}
+
+/// Whether a Deployment goes on running the program of a deleted one, as after a canary or a blue-green release.
+pub fn is_twin(deleted: &str, other: &DynamicObject) -> bool {
+    let spec = &other.data["spec"];
+    other.metadata.deletion_timestamp.is_none() && spec["replicas"] != 0 && program(spec) == deleted
 }
 
 #[cfg(test)]
@@ -81,10 +97,32 @@ mod tests {
             (PVC, json!({"name": "other", "deletionTimestamp": at(999)}), false),
             ("Deployment", created("renamed", 700), true),
             ("Deployment", created("other", 699), false),
-            ("Deployment", created("web", 999), false),
+            ("Deployment", created("web", 500), true),
+            ("Secret", created("web", 999), true),
         ] {
             let found = is_excused_by(kind, &deleted, &metadata(other.clone()), at(1000));
             assert_eq!(found, expected, "{kind} {other}");
+        }
+
+        let of_app = metadata(json!({"name": "web", "labels": {(names::LABEL_APP): "shop"}}));
+        assert!(!is_excused_by("Secret", &of_app, &metadata(created("web", 999)), at(1000)));
+    }
+
+    #[test]
+    fn only_a_running_deployment_of_the_same_program_is_a_twin() {
+        let spec = |image: &str, argument: &str, replicas: i64| {
+            let containers = json!([{"image": image, "args": [argument]}]);
+            json!({"replicas": replicas, "template": {"spec": {"containers": containers}}})
+        };
+        let deleted = program(&spec("shop:1", "serve", 2));
+        for (other, expected) in [
+            (spec("shop:2", "serve", 1), true),
+            (spec("shop:2", "serve", 0), false),
+            (spec("shop:1", "work", 1), false),
+            (spec("cache:1", "serve", 1), false),
+        ] {
+            let live = serde_json::from_value(json!({"metadata": {}, "spec": other})).unwrap();
+            assert_eq!(is_twin(&deleted, &live), expected, "{other}");
         }
     }
 }

@@ -16,11 +16,12 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use self::decide::Counter;
+use self::observe::Causes;
 pub use self::observe::Suspects;
 use self::switch::Switch;
 use crate::cluster::objects::breaker::BreakerState;
 use crate::cluster::{
-    Context, Error, EventRecord, Loop, ObjectVersion, Result, Shutdown, events, patch_if_unchanged,
+    Context, EventRecord, Loop, ObjectVersion, Result, Shutdown, events, patch_if_unchanged,
     repeat, write_status,
 };
 use crate::fleet::{Fleet, follow};
@@ -30,12 +31,12 @@ use crate::kinds::{
 };
 
 const TICK: Duration = Duration::from_secs(1);
-const MAX_IN_FLIGHT: usize = 16;
 
 struct Controller {
     ctx: Context,
     suspects: Arc<Suspects>,
     counter: Counter,
+    causes: Causes,
     fleet: Fleet,
     switch: Switch,
     policy: watch::Receiver<Option<DeletionPolicy>>,
@@ -60,6 +61,7 @@ pub async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, down: Shut
         ctx: ctx.clone(),
         suspects,
         counter: Counter::default(),
+        causes: Causes::default(),
         fleet,
         switch: Switch::new(false),
         policy,
@@ -106,7 +108,8 @@ impl Controller {
     }
 
     async fn enforce(&mut self, policy: Option<&DeletionPolicy>) -> Result<()> {
-        let settings = policy.and_then(|it| it.spec.breaker());
+        let settings = decide::settings(policy, self.ctx.guard_mode);
+        let settings = settings.as_ref();
         let counted = self.count(settings).await;
         if let (Some(trip), Some(accident)) =
             (&mut self.counter.state.trip, &*self.ctx.accident.lock())
@@ -138,16 +141,26 @@ impl Controller {
     async fn count(&mut self, settings: Option<&crate::kinds::Breaker>) -> Result<()> {
         let (ctx, mut all) = (&self.ctx, self.suspects.take());
         self.counter.update(settings, ctx.now());
+        self.causes.keep(|site| self.counter.hits.contains_key(site), &all);
         all.retain(|it| settings.is_some() && self.counter.counts(&it.site));
-        let check = |it| async move {
-            (tokio::time::timeout(observe::TIMEOUT, observe::is_hit(ctx, &it)).await, it)
-        };
-        let mut checks = stream::iter(all.clone()).map(check).buffer_unordered(MAX_IN_FLIGHT);
+        let check = |it| async move { (observe::is_hit(ctx, &it).await, it) };
+        let mut checks =
+            stream::iter(all.clone()).map(check).buffer_unordered(observe::MAX_IN_FLIGHT);
         let mut outcome = Ok(());
         while let Some((result, suspect)) = checks.next().await {
-            match result.unwrap_or(Err(Error::Timeout { seconds: observe::TIMEOUT.as_secs() })) {
+            match result {
                 Ok(false) => {}
                 Ok(true) => {
+                    let is_first = !self.counter.hits.contains_key(&suspect.site);
+                    if is_first && settings.is_some_and(|it| self.counter.is_one_short(it)) {
+                        for site in self.causes.take_repaired(ctx).await {
+                            self.counter.hits.remove(&site);
+                        }
+                    }
+                    if is_first && self.counter.state.trip.is_none() {
+                        self.causes.begin(&suspect.site, &all);
+                    }
+
                     let hit = decide::Hit { deleted: suspect.deleted, counted: ctx.now() };
                     self.counter.hits.insert(suspect.site, hit);
                 }

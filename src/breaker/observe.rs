@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use kube::Api;
 use kube::api::DynamicObject;
 use kube::core::ObjectMeta;
@@ -11,16 +12,17 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::hit::{is_excused_by, is_lasting};
+use super::hit::{is_excused_by, is_lasting, is_twin, program};
 use crate::cluster::objects::breaker::KINDS;
 use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
-use crate::cluster::{Context, During, Pages, Result};
+use crate::cluster::{Context, During, Error, Pages, Result};
 use crate::kinds::{App, Site, Time, check, names};
 
 const PAGE: u32 = 50;
 /// A check that takes longer is repeated, so that it cannot delay the others.
-pub const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
+pub const MAX_IN_FLIGHT: usize = 16;
 
 #[derive(Clone)]
 pub struct Suspect {
@@ -29,12 +31,23 @@ pub struct Suspect {
     kind: (&'static str, &'static str),
     namespace: String,
     metadata: ObjectMeta,
+    /// What a Deployment runs.
+    program: Option<String>,
 }
 
-/// The deletions that wait for their check. One is enough for each kind in a namespace.
+/// One deletion stands for all with the same namespace, kind and program.
+type Key = (String, String, Option<String>);
+
+impl Suspect {
+    fn key(&self) -> Key {
+        (self.namespace.clone(), self.kind.1.to_owned(), self.program.clone())
+    }
+}
+
+/// The deletions that wait for their check.
 #[derive(Default)]
 pub struct Suspects {
-    waiting: Mutex<HashMap<(String, &'static str), Suspect>>,
+    waiting: Mutex<HashMap<Key, Suspect>>,
     pub added: Notify,
 }
 
@@ -64,13 +77,14 @@ impl Suspects {
                 .iter()
                 .any(|it| it.contains_key(names::ANNOTATION_RESTORE));
         if is_lasting(live) && !is_scratch && !is_own {
-            self.put_back(Suspect { site: site_name, deleted, kind, namespace, metadata });
+            let program = (kind.1 == "Deployment").then(|| program(&live["spec"]));
+            self.put_back(Suspect { site: site_name, deleted, kind, namespace, metadata, program });
             self.added.notify_one();
         }
     }
 
     pub fn put_back(&self, suspect: Suspect) {
-        self.waiting.lock().insert((suspect.namespace.clone(), suspect.kind.1), suspect);
+        self.waiting.lock().insert(suspect.key(), suspect);
     }
 
     pub fn take(&self) -> Vec<Suspect> {
@@ -78,9 +92,50 @@ impl Suspects {
     }
 }
 
-pub async fn is_hit(
+/// The deletions in each Site that counts as hit. They are checked again before a trip, because ordinary work deletes
+/// an object and creates it again.
+#[derive(Default)]
+pub struct Causes(HashMap<String, HashMap<Key, Suspect>>);
+
+impl Causes {
+    pub fn begin(&mut self, site: &str, all: &[Suspect]) {
+        let own = all.iter().filter(|it| it.site == site).map(|it| (it.key(), it.clone()));
+        self.0.insert(site.to_owned(), own.collect());
+    }
+
+    /// Forgets the Sites that count no longer, and adds the later deletions of the others.
+    pub fn keep(&mut self, is_hit: impl Fn(&str) -> bool, later: &[Suspect]) {
+        self.0.retain(|site, _| is_hit(site));
+        for suspect in later {
+            if let Some(known) = self.0.get_mut(&suspect.site) {
+                known.insert(suspect.key(), suspect.clone());
+            }
+        }
+    }
+
+    /// Returns the Sites in which no deletion is a hit any more. A check that fails repairs nothing.
+    pub async fn take_repaired(&mut self, ctx: &Context) -> Vec<String> {
+        let check = |(site, all): (String, HashMap<Key, Suspect>)| async move {
+            for suspect in all.into_values() {
+                is_hit(ctx, &suspect).await.ok().filter(|is_hit| !is_hit)?;
+            }
+            Some(site)
+        };
+        let checks = stream::iter(self.0.clone()).map(check).buffer_unordered(MAX_IN_FLIGHT);
+        let repaired = Vec::from_iter(checks.collect::<Vec<_>>().await.into_iter().flatten());
+        self.0.retain(|site, _| !repaired.contains(site));
+        repaired
+    }
+}
+
+pub async fn is_hit(ctx: &Context, suspect: &Suspect) -> Result<bool> {
+    let checked = tokio::time::timeout(TIMEOUT, lacks_excuse(ctx, suspect)).await;
+    checked.unwrap_or(Err(Error::Timeout { seconds: TIMEOUT.as_secs() }))
+}
+
+async fn lacks_excuse(
     ctx: &Context,
-    Suspect { kind: (version, kind), namespace, metadata, .. }: &Suspect,
+    Suspect { kind: (version, kind), namespace, metadata, program, .. }: &Suspect,
 ) -> Result<bool> {
     if let Some(name) = metadata.labels.as_ref().and_then(|it| it.get(names::LABEL_APP)) {
         let app = Api::<App>::namespaced(ctx.client.clone(), namespace)
@@ -102,9 +157,18 @@ pub async fn is_hit(
     }
 
     let operation = format!("list {}", resource.plural);
-    while let Some(page) = pages.read_metadata(&api).await.during(&operation)? {
-        if page.iter().any(|other| is_excused_by(kind, metadata, &other.metadata, ctx.now())) {
-            return Ok(false);
+    let excuses = |other: &ObjectMeta| is_excused_by(kind, metadata, other, ctx.now());
+    if let Some(program) = program {
+        while let Some(page) = pages.read(&api).await.during(&operation)? {
+            if page.iter().any(|other| excuses(&other.metadata) || is_twin(program, other)) {
+                return Ok(false);
+            }
+        }
+    } else {
+        while let Some(page) = pages.read_metadata(&api).await.during(&operation)? {
+            if page.iter().any(|other| excuses(&other.metadata)) {
+                return Ok(false);
+            }
         }
     }
     Ok(true)

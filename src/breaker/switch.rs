@@ -9,7 +9,7 @@ use crate::cluster::objects::untyped;
 use crate::cluster::runtime::guard::probe_freeze;
 use crate::cluster::{Context, Result};
 use crate::fleet::Fleet;
-use crate::kinds::{Breaker, BreakerMode, ConditionStatus, Reason, names};
+use crate::kinds::{Breaker, ConditionStatus, Reason, names};
 
 /// The role is written and tested this often, in case something has changed it.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -43,8 +43,7 @@ impl Switch {
         state: &BreakerState,
         settings: Option<&Breaker>,
     ) -> Result<()> {
-        let may_freeze =
-            state.is_frozen() || settings.is_some_and(|it| it.mode == BreakerMode::Freeze);
+        let may_freeze = state.is_frozen() || settings.is_some_and(Breaker::freezes);
         let is_due = Instant::now() >= self.write_due && may_freeze;
         let role = role(state, settings, may_freeze);
         if self.written.as_ref().map_or(settings.is_some(), |last| *last != role || is_due) {

@@ -90,7 +90,7 @@ fn status(policy: &DeletionPolicy, now: Time) -> DeletionPolicyStatus {
             (ConditionStatus::True, Reason::Ready, "the policy is active".to_owned())
         }
     };
-    let is_ignored = (policy.spec.breaker().is_some() || !policy.spec.protect_crds)
+    let is_ignored = (policy.spec.breaker != Default::default() || !policy.spec.protect_crds)
         && policy.name_any() != crate::kinds::names::DEFAULT_POLICY;
     let message = message
         + if is_ignored {

@@ -3012,10 +3012,12 @@ spec:
                                 type: object
                             type: object
                           breaker:
+                            default:
+                              sites: 5
+                              windowSeconds: 600
                             description: |-
-                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
-                              unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
-                            nullable: true
+                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. It is
+                              on unless `mode` is `Off`.
                             properties:
                               exemptUsers:
                                 description: |-
@@ -3029,14 +3031,12 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: set
                               mode:
-                                default: Alert
-                                description: |-
-                                  `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
-                                  Sites until a person lifts that. Defaults to `Alert`.
+                                description: What the circuit breaker does when it trips.
                                 enum:
                                 - "Off"
                                 - Alert
                                 - Freeze
+                                nullable: true
                                 type: string
                               sites:
                                 default: 5
@@ -4041,8 +4041,8 @@ spec:
                 type: object
               breaker:
                 description: |-
-                  Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
-                  unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+                  Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. It is
+                  on unless `mode` is `Off`.
                 nullable: true
                 properties:
                   exemptUsers:
@@ -4063,9 +4063,7 @@ spec:
                       - "Off"
                       - Alert
                       - Freeze
-                    description: |-
-                      `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
-                      Sites until a person lifts that. Defaults to `Alert`.
+                    description: What the circuit breaker does when it trips.
                     nullable: true
                     type: string
                   sites:

@@ -97,7 +97,8 @@ fn role_of(key: &ObjectKey, object: &Value) -> Option<Role> {
     })
 }
 
-fn repository(image: &str) -> &str {
+/// Returns an image without its tag and digest.
+pub fn repository(image: &str) -> &str {
     let name = image.rfind('/').unwrap_or(0);
     image[name..].find([':', '@']).map_or(image, |end| &image[..name + end])
 }

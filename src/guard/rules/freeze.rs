@@ -74,8 +74,8 @@ pub(super) fn freeze() -> GuardPolicy {
                  || variables.isCleanUp && !variables.isProbe || variables.isRevocation || variables.isExempt",
             message: "the circuit breaker has frozen deletions in all Sites",
             explain: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. \
-                 For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze \
-                 --reason TEXT'",
+                 To reverse the damage, run the kubectl reprieve undo command that kubectl reprieve status \
+                 shows. If the removal is intended, announce it: kubectl reprieve unfreeze --reason TEXT --for 1h'",
         }],
     }
     .build();

@@ -28,6 +28,7 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "keepBackups.days",
     "keepBackups.weeks",
     "keepBackups.months",
+    "breaker.windowSeconds",
 ];
 
 pub(super) const WHEN_HIGHER: &[&str] = &[
@@ -38,6 +39,7 @@ pub(super) const WHEN_HIGHER: &[&str] = &[
     "quorum.expiresAfterSeconds",
     "waves.first",
     "waves.maxPercent",
+    "breaker.sites",
 ];
 
 /// An optional limit. Raising or removing it weakens the policy.
@@ -48,10 +50,11 @@ const EXTERNAL_KINDS: &str = "externalKinds";
 const ADOPTION: &str = "adoption";
 
 /// Lists of exceptions. Adding an entry weakens the policy.
-const EXCEPTIONS: [&str; 2] = ["recycleBin.excludeStorageClasses", "recycleBin.excludeKinds"];
+const EXCEPTIONS: [&str; 3] =
+    ["recycleBin.excludeStorageClasses", "recycleBin.excludeKinds", "breaker.exemptUsers"];
 
-/// An optional section. Once it is on, any change weakens the policy.
-const BREAKER: &str = "breaker";
+/// An unset mode ranks between `Alert` and `Freeze`, because it depends on the mode of the guard.
+const BREAKER_MODE: &str = "breaker.mode";
 
 /// Raising this interval weakens the policy, and so does 0, which means never.
 const ON_CHANGE: &str = "backupOnChange.intervalSeconds";
@@ -83,7 +86,7 @@ pub(super) fn weaker() -> String {
         raised_or_removed(MAX_AGE),
         lost_entry(EXTERNAL_KINDS),
         lost_entry(ADOPTION),
-        changed_breaker(),
+        milder_breaker(),
         rarer_backups(),
     ]);
     terms.extend(EXCEPTIONS.map(gained_entry));
@@ -93,7 +96,7 @@ pub(super) fn weaker() -> String {
         MAX_AGE,
         EXTERNAL_KINDS,
         ADOPTION,
-        BREAKER,
+        BREAKER_MODE,
         ON_CHANGE,
     ]) {
         let mut path = *field;
@@ -165,12 +168,10 @@ fn rarer_backups() -> String {
     format!("({before} > 0 && ({after} == 0 || {after} > {before}) ? ['{ON_CHANGE}'] : [])")
 }
 
-fn changed_breaker() -> String {
-    let ([was_off, is_off], [mode, _]) = (unset(BREAKER), or_default("breaker.mode", "'Alert'"));
-    let changed = changed(BREAKER, &[].into(), &json!(crate::kinds::Breaker::default()));
-    format!(
-        "(!({was_off}) && {mode} != 'Off' && ({is_off} || {changed}.size() > 0) ? ['{BREAKER}'] : [])"
-    )
+fn milder_breaker() -> String {
+    let rank = |mode| format!("{{'Off': 0, 'Alert': 1, '': 2, 'Freeze': 3}}[{mode}]");
+    let [before, after] = or_default(BREAKER_MODE, "''").map(rank);
+    format!("({after} < {before} ? ['{BREAKER_MODE}'] : [])")
 }
 
 /// Returns CEL for the changed keys in this section of the spec, except those in `named`.

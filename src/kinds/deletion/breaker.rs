@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase", default)]
 pub struct Breaker {
     /// `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
-    /// Sites until a person lifts that. Defaults to `Alert`.
-    pub mode: BreakerMode,
+    /// Sites until a person lifts that. If unset, it is `Freeze`, or `Alert` while the guard is in the mode `Warn`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<BreakerMode>,
     /// The breaker trips when this many Sites are hit within the window. Defaults to 5.
     #[schemars(range(min = 1, max = 10000))]
     pub sites: i64,
@@ -36,7 +37,14 @@ pub enum BreakerMode {
 
 impl Default for Breaker {
     fn default() -> Self {
-        Self { mode: BreakerMode::Alert, sites: 5, window_seconds: 600, exempt_users: vec![] }
+        Self { mode: None, sites: 5, window_seconds: 600, exempt_users: vec![] }
+    }
+}
+
+impl Breaker {
+    /// Whether a trip starts a freeze. The operator sets a missing mode before it asks.
+    pub fn freezes(&self) -> bool {
+        self.mode == Some(BreakerMode::Freeze)
     }
 }
 

@@ -129,14 +129,10 @@ pub struct DeletionPolicySpec {
     /// the policy `default`. Defaults to true.
     #[serde(default = "nullable::on", deserialize_with = "nullable::or_on")]
     pub protect_crds: bool,
-    /// Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
-    /// unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
-    #[serde(
-        default,
-        deserialize_with = "nullable::given",
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub breaker: Option<Breaker>,
+    /// Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. It is
+    /// on unless `mode` is `Off`.
+    #[serde(default, deserialize_with = "nullable::or_default")]
+    pub breaker: Breaker,
     /// The operator creates Sites under this policy for the namespaces that match one of these rules,
     /// at most 16. Removing or changing a rule weakens the policy.
     #[serde(
@@ -517,7 +513,7 @@ impl DeletionPolicySpec {
             recycle_bin: RecycleBin::default(),
             protect_crds: true,
             copy_volumes: true,
-            breaker: None,
+            breaker: Breaker::default(),
             adoption: vec![],
             keep_backups: None,
             backup_on_change: BackupOnChange::default(),
@@ -531,7 +527,7 @@ impl DeletionPolicySpec {
 
     /// Returns the settings of the circuit breaker if it is on.
     pub fn breaker(&self) -> Option<&Breaker> {
-        self.breaker.as_ref().filter(|it| it.mode != BreakerMode::Off)
+        Some(&self.breaker).filter(|it| it.mode != Some(BreakerMode::Off))
     }
 }
 

@@ -4,10 +4,10 @@ use kube::ResourceExt as _;
 
 use super::finding::{Finding, Health};
 use crate::kinds::{
-    BreakerMode, ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
+    ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
 };
 
-/// A breaker that is off is no failure, so that an upgrade does not change the exit code.
+/// A breaker that is off is no failure, because only an explicit value turns it off.
 pub fn findings(policies: &[DeletionPolicy]) -> Vec<Finding> {
     let policy = policies.iter().find(|it| it.name_any() == names::DEFAULT_POLICY);
     let condition = |type_| policy?.status.as_ref()?.conditions.get(type_);
@@ -34,7 +34,7 @@ pub fn findings(policies: &[DeletionPolicy]) -> Vec<Finding> {
         }),
         None => policy
             .and_then(|it| it.spec.breaker())
-            .filter(|it| it.mode == BreakerMode::Freeze)
+            .filter(|it| it.freezes())
             .map(|_| finding(Health::Unknown, "the freeze is not tested yet")),
     };
     [state].into_iter().chain(works).collect()

@@ -28,11 +28,8 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     for object in &objects {
         untyped::create(&stage.admin, object).await?;
     }
-    stage.show.command(
-        "admin",
-        "kubectl edit deletionpolicy default   # breaker: {mode: Freeze, sites: 3}",
-    );
-    set_breaker(stage, json!({ "mode": "Freeze", "sites": 3 })).await?;
+    stage.show.command("admin", "kubectl edit deletionpolicy default   # breaker: {sites: 3}");
+    set_breaker(stage, json!({ "sites": 3 })).await?;
     let before = when_ready(stage, &objects).await?;
 
     let since = format!("--since={}", Time::from(chrono::Utc::now()));

@@ -53,7 +53,10 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
         ("spec.backupOnChange", policy.backup_on_change.interval().is_some()),
         ("spec.copyVolumes", policy.copy_volumes),
         ("spec.breaker", breaker.is_some()),
-        ("the breaker's mode Freeze", breaker.is_some_and(|it| it.mode == BreakerMode::Freeze)),
+        (
+            "the breaker's mode Freeze",
+            breaker.is_some_and(|it| it.mode != Some(BreakerMode::Alert)),
+        ),
     ];
     all.into_iter().filter_map(|(setting, is_on)| is_on.then_some(setting)).collect()
 }

@@ -33,7 +33,7 @@ spec:
       variables.isTemporary || variables.isCleanUp && !variables.isProbe ||
       variables.isRevocation || variables.isExempt
     message: the circuit breaker has frozen deletions in all Sites
-    messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze --reason TEXT'"
+    messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. To reverse the damage, run the kubectl reprieve undo command that kubectl reprieve status shows. If the removal is intended, announce it: kubectl reprieve unfreeze --reason TEXT --for 1h'"
     reason: Forbidden
   variables:
   - expression: request.resource.group + '/' + request.resource.resource

@@ -18,7 +18,7 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
     office.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Notifier", "metadata": {"name": "ops"}, "spec": spec})).expect_ok();
     office.kubectl("create clusterrole editor --verb=get,patch --resource=deletionpolicies");
     let editor = User::with_role(&office.sandbox, "ed", "editor");
-    office.set_breaker(r#"{"sites":2}"#);
+    office.set_breaker(r#"{"mode":"Alert","sites":2}"#);
 
     office.script("acme");
     office.kubectl("delete secret --all -n bolt");
@@ -31,16 +31,74 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
     assert_eq!(office.database("acme"), before);
 
     editor.kubectl("annotate dpol default reprieve.dev/unfreeze=x").expect_denied(&["weaken"]);
-    for weaker in [r#""breaker":null"#, r#""breaker":{"sites":9}"#, r#""protectCrds":false"#] {
+    for weaker in [
+        r#""breaker":null"#,
+        r#""breaker":{"mode":"Off"}"#,
+        r#""breaker":{"sites":9}"#,
+        r#""breaker":{"windowSeconds":10}"#,
+        r#""breaker":{"exemptUsers":["ed"]}"#,
+        r#""protectCrds":false"#,
+    ] {
         editor
             .kubectl(&format!(r#"patch dpol default --type=merge -p {{"spec":{{{weaker}}}}}"#))
             .expect_denied(&["weaken"]);
     }
     editor.kubectl("label dpol default a=b").expect_ok();
+    let set_mode = |mode: &str| {
+        let spec = format!(r#"{{"spec":{{"breaker":{{"mode":{mode},"sites":3}}}}}}"#);
+        format!("patch dpol default --type=merge -p {spec}")
+    };
+    office.kubectl(&set_mode(r#""Alert""#));
+    editor.kubectl(&set_mode("null")).expect_ok();
+    editor.kubectl(&set_mode(r#""Alert""#)).expect_denied(&["breaker.mode", "weaken"]);
     office.follow("owner", "docs/operating.md", "kubectl patch deletionpolicy");
     office.follow("owner", "docs/operating.md", "kubectl reprieve unfreeze");
     office.wait_for_breaker("Tripped", "paused");
     assert_eq!(hooks.at("/chat").len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn by_default_releases_pass_and_a_script_stops_at_five_sites() {
+    let sites = ["acme", "bolt", "cork", "dune", "echo", "fern", "gale"];
+    let Some(office) = Office::with_databases(&sites).await else { return };
+    let before = sites.map(|site| office.database(site));
+    for site in sites {
+        for (name, image) in [("blue", "shop:1"), ("green", "shop:2"), ("cache", "cache:1")] {
+            office.kubectl(&format!("create deployment {name} --image={image} -n {site}"));
+        }
+    }
+
+    // The end of a blue-green release, a replaced workload and a rotated Secret, in each Site.
+    for site in sites {
+        office.kubectl(&format!("delete deployment green -n {site}"));
+        office.kubectl(&format!("delete deployment cache -n {site}"));
+        office.kubectl(&format!("create deployment cache --image=cache:2 -n {site}"));
+        office.kubectl(&format!("delete secret db -n {site}"));
+        office.kubectl(&format!(
+            "create secret generic db --from-literal=password=of-{site} -n {site}"
+        ));
+    }
+    office.wait_until_recorded();
+    office.wait_for_breaker("Tripped", "Armed");
+
+    let undo = super::undo_from_now();
+    sites[..5].iter().for_each(|site| office.script(site));
+    office.wait_for_breaker("Tripped", "Frozen");
+    let delete =
+        |flags: &str| office.admin.kubectl(&format!("delete sts,secret,pvc --all {flags}"));
+    office
+        .admin
+        .wait_until("dpol default", "a refusal", |_| !delete("-n fern --dry-run=server").ok);
+    let announce = "unfreeze --reason TEXT --for 1h";
+    delete("-n fern").expect_denied(&["kubectl reprieve undo", announce]);
+
+    office.run("oncall", &format!("{undo} --yes"), 0, &["5 of 5 sites"]);
+    assert_eq!(sites.map(|site| office.database(site)), before);
+    office.run("owner", announce, 0, &["paused until"]);
+    office
+        .admin
+        .wait_until("dpol default", "no refusal", |_| delete("-n fern --dry-run=server").ok);
+    sites.iter().for_each(|site| office.script(site));
 }
 
 #[tokio::test(flavor = "multi_thread")]

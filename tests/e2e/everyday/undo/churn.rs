@@ -149,7 +149,7 @@ impl Tenant<'_> {
 #[ignore = "cargo test-all workflows"]
 async fn ordinary_work_hits_no_site() {
     let Some(office) = &Office::start().await else { return };
-    office.set_breaker(r#"{"sites":1}"#);
+    office.set_breaker(r#"{"mode":"Alert","sites":1}"#);
     let tenants = Vec::from_iter((0..SITES).map(|it| Tenant(office, format!("t{it}"))));
     for Tenant(_, name) in &tenants {
         office.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": name}, "spec": {"id": name, "tenant": {"name": name}}})).expect_ok();

@@ -55,7 +55,7 @@ fn has_loss(office: &Office, site: &str) -> bool {
 async fn routine_deletions_raise_no_alarm_and_are_not_undone() {
     let Some(office) = &Office::with_databases(&["acme", "bolt"]).await else { return };
     let tenants = ["acme", "bolt"].map(|site| Tenant(office, site.to_owned()));
-    office.set_breaker(r#"{"sites":1}"#);
+    office.set_breaker(r#"{"mode":"Alert","sites":1}"#);
     tenants.iter().for_each(|tenant| scale_out(tenant, "old"));
     office.run("oncall", "backup --all", 0, &["backup/acme-", "backup/bolt-"]);
 

@@ -16,7 +16,7 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork", "dune"]).await else {
         return;
     };
-    office.set_breaker(r#"{"sites":2}"#);
+    office.set_breaker(r#"{"mode":"Alert","sites":2}"#);
     office.run("oncall", "undo", 2, &["--since"]);
     office.run("oncall", "undo --yes", 2, &["--since"]);
     office.run("oncall", "undo --since=30M", 2, &["minutes or months"]);
