@@ -1198,9 +1198,9 @@ spec:
                           copyVolumes:
                             default: true
                             description: |-
-                              If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
-                              Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
-                              It has no effect without the chart value `data.enabled`. Defaults to true.
+                              If true, backups copy the files of every PVC to the backup store. A PVC without a copy makes the backup partial,
+                              unless its Site excludes it. Unlike `backup.storeData`, it has no effect in an installation without movers.
+                              Defaults to true.
                             type: boolean
                           environment:
                             description: |-

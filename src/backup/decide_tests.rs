@@ -20,7 +20,6 @@ pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         takes_snapshots: false,
         stores_data: false,
-        skips_unsupported: false,
         saves_changes: false,
         keep_backups: Default::default(),
         has_earlier_backup: false,

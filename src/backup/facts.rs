@@ -23,8 +23,6 @@ pub struct Facts {
     pub takes_snapshots: bool,
     /// Whether the Site, its policy or a DeletionRequest wants the volume data in the store.
     pub stores_data: bool,
-    /// Whether only `copyVolumes` wants that, so that a PVC which cannot be copied is no failure.
-    pub skips_unsupported: bool,
     /// Whether the snapshot of a copy stays until the next one is ready.
     pub keeps_base: bool,
     /// Whether the policy has `backupOnChange`.

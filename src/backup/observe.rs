@@ -69,10 +69,9 @@ pub async fn observe(
         Some(site) if !backup.has_ended() => data_options(&policy, site, &backup),
         _ => (false, false),
     };
-    let skips_unsupported = !backup.has_ended()
+    let copies_volumes = !backup.has_ended()
         && policy["spec"]["copyVolumes"] != false
         && movers.is_some()
-        && !stores_data
         && backup.safety_of().is_none();
     let api_time = match backup.has_ended() {
         true => None,
@@ -88,8 +87,7 @@ pub async fn observe(
         site,
         site_object,
         takes_snapshots,
-        stores_data: stores_data || skips_unsupported,
-        skips_unsupported,
+        stores_data: stores_data || copies_volumes,
         saves_changes: policy["spec"]["backupOnChange"]["intervalSeconds"] != 0,
         keep_backups: KeepBackups::deserialize(&policy["spec"]["keepBackups"]).unwrap_or_default(),
         has_earlier_backup: follows,

@@ -82,6 +82,7 @@ pub struct Size {
     apps_ready: i64,
     objects: i64,
     bytes: i64,
+    has_workloads: bool,
 }
 
 impl Size {
@@ -151,6 +152,11 @@ impl Inventories {
             state.last_queued = Some(now);
         }
         Count::Unchanged
+    }
+
+    /// Whether the last count of a Site has found an App, a workload or a PVC.
+    pub fn has_workloads(&self, site: &str) -> bool {
+        self.state().counted.get(site).is_some_and(|it| it.size.has_workloads || it.size.apps > 0)
     }
 
     pub fn kinds(&self) -> BTreeSet<String> {
@@ -398,6 +404,7 @@ async fn count(
     for (site, size) in sizes {
         let count = counts[site];
         (size.objects, size.bytes) = (count.objects, count.bytes);
+        size.has_workloads = count.has_workloads;
     }
     let digests =
         counts.into_iter().filter_map(|(site, count)| Some((site, count.digest?, count.content)));

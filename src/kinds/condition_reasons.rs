@@ -29,7 +29,7 @@ conditions! {
             NamespaceNotAdoptable NamespaceTerminating NamespaceLost AwaitingRestore StoreUnavailable
             PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped ClaimTerminating;
         BackupScheduled: Scheduled Suspended InvalidSchedule EntityNotActive ClocksDisagree BackupFailed;
-        BackupCurrent: BackupCurrent BackupOverdue NoSchedule;
+        BackupCurrent: BackupCurrent AwaitingFirstBackup BackupOverdue NoSchedule;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
         DataRestored: DiskMissing;
         HooksValid: HooksValid InvalidHook;

@@ -76,6 +76,8 @@ reasons! {
         "Check the Site's `BackupScheduled` condition and its newest Backup. See \
          docs/runbooks/backups-overdue.md."
     ),
+    /// The Site has no verified backup yet. It gets one a minute after its first workloads or PVCs appear.
+    AwaitingFirstBackup: Some("Wait, or create a Backup. If one has failed, see docs/runbooks/backups-failing.md."),
     /// The Site has no valid backup schedule.
     NoSchedule: Some("Set `spec.backup.schedule` on the Site, for example to `0 3 * * *`."),
     /// A backup lacks more than a quarter of the objects in an earlier backup, or all or most of one kind. The earlier backup

@@ -33,9 +33,9 @@ pub struct SiteData {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub store: bool,
-    /// What to do if `store` is on and a PVC is in use but cannot have a CSI snapshot. `Fail` leaves
-    /// its data out, so that the backup is partial and not verified. `Live` reads the volume while it is being written, which is not safe for a database.
-    /// Defaults to `Fail`.
+    /// How to copy a PVC that is in use but cannot have a CSI snapshot. `Fail` leaves its data out, so that the backup is
+    /// partial and not verified. `Live` reads the volume while it is being written, which is not safe for a database.
+    /// If unset, it is `Live` for node-local and shared volumes, and `Fail` for all others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_snapshot: Option<WithoutSnapshot>,
     /// How long the copy of one PVC may take to start, or be without progress, in seconds: 10 to 172800. Defaults to
@@ -61,10 +61,9 @@ pub struct SiteData {
 }
 
 /// What a backup does with a PVC that is in use and cannot have a CSI snapshot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WithoutSnapshot {
-    /// The backup fails and names the PVC.
-    #[default]
+    /// The backup is partial and names the PVC.
     Fail,
     /// The volume is read while it is being written. A database in such a copy can lack rows.
     Live,

@@ -93,7 +93,6 @@ impl Cluster {
             site_object: Value::Null.into(),
             takes_snapshots: self.setup.snapshots,
             stores_data: self.setup.store,
-            skips_unsupported: false,
             saves_changes: false,
             keep_backups: Default::default(),
             has_earlier_backup: false,

@@ -5,6 +5,7 @@ use crate::backup::facts::Facts;
 use crate::backup::snapshots::plan::{LiveClaim, snapshot_of};
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::kinds::SnapshotState;
 use crate::kinds::{
     BackupPurpose, Consistency, CopyState, DataCopy, HookState, SnapshotStatus, WithoutSnapshot,
@@ -57,11 +58,6 @@ pub fn plan(
                 );
                 (copy.state, copy.message) = (CopyState::Skipped, Some(why));
             }
-            _ if let Some(why) = unsupported(facts, live, classes)
-                .filter(|_| snapshot.is_none() || live.is_block()) =>
-            {
-                (copy.state, copy.message) = (CopyState::Skipped, Some(why));
-            }
             Some(why) if facts.backup.spec.purpose == BackupPurpose::BeforeDeletion => {
                 (copy.state, copy.message) = (CopyState::Skipped, Some(why));
             }
@@ -106,20 +102,15 @@ pub fn fail(copy: &mut DataCopy, why: &str) {
     (copy.state, copy.message) = (CopyState::Failed, Some(why.to_owned()));
 }
 
-/// Returns why `copyVolumes` leaves a PVC out. It does so even while no Pod uses it, because a copy
-/// that only some backups have would look like a loss. Copies that have worked must not stop unnoticed.
-fn unsupported(
-    facts: &Facts,
-    live: &LiveClaim,
-    classes: Option<&[serde_json::Value]>,
-) -> Option<String> {
-    let mut copied = facts.site.iter().flat_map(|it| &it.status).flat_map(|it| &it.stored_volumes);
-    let applies = facts.skips_unsupported
-        && !copied.any(|it| it.claim == live.name)
-        && live.problem().is_none();
-    let can_clone =
-        !live.has_volume() || live.shared.is_none() && snapshot_of(live, classes).is_ok();
-    problem(facts, live, can_clone, classes).filter(|_| applies)
+/// Whether a PVC without a snapshot may be read while it is in use. A safety backup stands for a volume that is about
+/// to be replaced, so only the Site can allow that for it.
+fn may_read_live(facts: &Facts, live: &LiveClaim) -> bool {
+    let data = facts.site.as_ref().and_then(|site| site.spec.data.as_ref());
+    match data.and_then(|data| data.without_snapshot) {
+        Some(choice) => choice == WithoutSnapshot::Live,
+        None if facts.backup.safety_of().is_some() => false,
+        None => live.shared.is_some() || Volume::of(&live.volume).is_local_or_shared(),
+    }
 }
 
 /// Returns why a PVC cannot be copied. `is_quiet` means that nothing writes to what the mover reads.
@@ -135,8 +126,7 @@ fn problem(
     if live.is_block() {
         return Some("it is a raw block volume, which cannot be copied; list it in the Site's spec.data.exclude".to_owned());
     }
-    let data = facts.site.as_ref().and_then(|site| site.spec.data.as_ref());
-    if is_quiet || data.is_some_and(|data| data.without_snapshot == Some(WithoutSnapshot::Live)) {
+    if is_quiet || may_read_live(facts, live) {
         return None;
     }
     let why =
@@ -146,10 +136,10 @@ fn problem(
                 snapshot_of(live, classes).err().as_deref().unwrap_or("it is new")
             )
         });
-    let subject = if facts.skips_unsupported { "it" } else { "it is in use and" };
     Some(format!(
-        "{subject} {why}. To read it while it is being written, which is not \
-         safe for a database, set the Site's spec.data.withoutSnapshot to Live"
+        "it is in use and {why}. To read it while it is being written, which is not \
+         safe for a database, set the Site's spec.data.withoutSnapshot to Live. To leave it out, list it \
+         in spec.data.exclude"
     ))
 }
 
@@ -202,21 +192,26 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_in_use_is_never_read_unless_the_site_asks_for_that() {
+    fn a_volume_in_use_is_read_only_if_it_is_local_or_shared_or_the_site_asks() {
         let snapshot = |volume| json!({"snapshots": [{"claim": "acme/data", "volume": volume, "volumeHandle": "h", "className": "c", "state": "Ready", "consistency": "Snapshot"}]});
         let live = json!({"spec": {"data": {"withoutSnapshot": "Live"}}});
+        let never = json!({"spec": {"data": {"withoutSnapshot": "Fail"}}});
+        let local = json!({"spec": {"hostPath": {"path": "/x"}}});
         let block = json!({"spec": {"volumeMode": "Block"}});
         for (changes, expected, fact) in [
             (json!({}), (Failed, None), "withoutSnapshot"),
             (json!({"status": snapshot("other")}), (Failed, None), "not a CSI volume"),
             (json!({"purpose": "BeforeDeletion"}), (Skipped, None), "in use"),
             (json!({"status": snapshot("pv")}), (Pending, Some(Snapshot)), ""),
-            (json!({"status": snapshot("pv"), "shared": "subDir"}), (Failed, None), "subDir"),
+            (json!({"volume": local}), (Pending, Some(Live)), ""),
+            (json!({"volume": local, "status": snapshot("pv")}), (Pending, Some(Snapshot)), ""),
+            (json!({"volume": local, "site": never}), (Failed, None), "spec.data.exclude"),
             (
-                json!({"status": snapshot("pv"), "shared": "", "site": live}),
-                (Pending, Some(Live)),
-                "",
+                json!({"status": snapshot("pv"), "shared": "subDir", "site": never}),
+                (Failed, None),
+                "subDir",
             ),
+            (json!({"status": snapshot("pv"), "shared": ""}), (Pending, Some(Live)), ""),
             (json!({"inUse": false}), (Pending, Some(Stopped)), ""),
             (json!({"site": live}), (Pending, Some(Live)), ""),
             (json!({"site": live, "inUse": false}), (Pending, Some(Stopped)), ""),

@@ -1,4 +1,4 @@
-//! Decides whether a Site's objects are saved, and whether a backup of its changes is due. Pure.
+//! Decides whether a Site's objects are saved, and whether its first backup or one of its changes is due. Pure.
 
 use kube::ResourceExt;
 
@@ -20,7 +20,8 @@ const DEPLOYMENT_SECONDS: i64 = 60;
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
     pub site: &'a Site,
-    pub interval_seconds: i64,
+    /// Without it, only the first backup can be due.
+    pub interval_seconds: Option<i64>,
     /// The finished Backups of Sites with this name.
     pub backups: &'a [Ended],
     pub has_open_backup: bool,
@@ -29,6 +30,8 @@ pub struct Facts<'a> {
     pub matched: Option<Scan>,
     /// When the Site last got a workload or a PVC.
     pub deployed: Option<Time>,
+    /// Whether the inventory has found one. It also knows those that the journal has not seen appear.
+    pub has_workloads: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,9 +40,11 @@ pub struct Decision {
     pub matched: Option<Scan>,
     /// The last time at which the Site's objects were those of a backup, or else the Site's creation.
     pub saved_time: Time,
+    /// Whether its policy wants backups on change.
+    pub saves_changes: bool,
     /// Whether `saved_time` is more than two intervals ago.
     pub is_overdue: bool,
-    /// When the interval ended, if a backup is due.
+    /// When the wait ended, if a backup is due.
     pub due_since: Option<Time>,
 }
 
@@ -77,23 +82,24 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
     let restored = site.status.as_ref().and_then(|status| status.last_restore.as_ref());
     let restored = restored.map(|it| it.verified_time).filter(is_plausible);
     let last_attempt = own().filter_map(|backup| backup.created).max();
-    let interval_end = last_attempt.max(restored).unwrap_or(created).plus_seconds(interval_seconds);
+    let last = last_attempt.max(restored).unwrap_or(created);
+    let interval_end = interval_seconds.filter(|_| has_changed).map(|it| last.plus_seconds(it));
 
     // The first backup of an adopted namespace is often taken before its tenant is deployed.
     let is_adopted = site.annotations().contains_key(names::ANNOTATION_FIRST_BACKUP);
-    let is_new = is_adopted && own().count() == 1 && restored.is_none();
-    let deployed = facts.deployed.filter(|it| is_new && Some(*it) >= last_attempt);
-    let due = deployed.map(|it| it.plus_seconds(DEPLOYMENT_SECONDS).min(interval_end));
-    let has_changed = has_changed || due.is_some();
-    let interval_end = due.unwrap_or(interval_end);
-    let is_due =
-        has_changed && interval_end <= now && !facts.has_open_backup && !must_wait(site, now);
+    let is_new = own().count() <= usize::from(is_adopted) && restored.is_none();
+    let found = (facts.has_workloads && last_attempt.is_none()).then_some(created);
+    let deployed = facts.deployed.max(found).filter(|it| is_new && *it >= last);
+    let first = deployed.map(|it| it.plus_seconds(DEPLOYMENT_SECONDS));
+    let due = first.into_iter().chain(interval_end).min();
+    let may_start = !facts.has_open_backup && !must_wait(site, now);
 
     Some(Decision {
         matched,
         saved_time,
-        is_overdue: now.seconds_since(saved_time) > 2 * interval_seconds,
-        due_since: is_due.then_some(interval_end),
+        saves_changes: interval_seconds.is_some(),
+        is_overdue: interval_seconds.is_some_and(|it| now.seconds_since(saved_time) > 2 * it),
+        due_since: due.filter(|it| *it <= now && may_start),
     })
 }
 

@@ -42,12 +42,32 @@ fn saved(time: i64, content: i64) -> Ended {
 fn facts<'a>(site: &'a Site, backups: &'a [Ended], scan: Option<Scan>) -> Facts<'a> {
     Facts {
         site,
-        interval_seconds: 3600,
+        interval_seconds: Some(3600),
         backups,
         has_open_backup: false,
         scan,
         matched: None,
         deployed: None,
+        has_workloads: false,
+    }
+}
+
+#[test]
+fn every_site_gets_its_first_backup_a_minute_after_its_workloads() {
+    let site = site();
+    for interval_seconds in [Some(3600), None] {
+        let due = |backups: &[Ended], deployed: Option<i64>, has_workloads, now| {
+            let (deployed, rest) = (deployed.map(minute), facts(&site, backups, None));
+            let facts = Facts { interval_seconds, deployed, has_workloads, ..rest };
+            decide(facts, minute(now)).unwrap().due_since
+        };
+
+        assert_eq!(due(&[], None, false, 30), None);
+        assert_eq!(due(&[], Some(3), true, 3), None);
+        assert_eq!(due(&[], Some(3), false, 4), Some(minute(4)));
+        assert_eq!(due(&[], None, true, 5), Some(minute(1)), "the journal has missed them");
+        assert_eq!(due(&[], Some(-5), false, 5), None, "they were an earlier Site's");
+        assert_eq!(due(&[saved(4, 1)], Some(6), true, 30), None);
     }
 }
 

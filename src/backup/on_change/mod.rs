@@ -1,4 +1,4 @@
-//! Backs up the Sites whose objects differ from their last backup, and reports how long changes have
+//! Backs up new Sites and those whose objects differ from their last backup, and reports how long changes have
 //! been unsaved. It reads only caches and the inventory's digests, so an unchanged Site causes no request.
 
 pub(super) mod decide;
@@ -115,7 +115,7 @@ impl OnChange {
     /// Returns `None` while the Backups are being listed.
     fn decide_all(&mut self, now: Time) -> Option<Vec<(String, Decision)>> {
         let policies: HashMap<_, _> = (self.fleet.rows().policies_in_force())
-            .filter_map(|(name, spec)| Some((name.to_owned(), spec.backup_on_change.interval()?)))
+            .map(|(name, spec)| (name.to_owned(), spec.backup_on_change.interval()))
             .collect();
         let backups = Some(self.ctx.backups.lock()).filter(|it| it.is_complete())?;
         let busy = backups.busy_sites();
@@ -135,6 +135,7 @@ impl OnChange {
                 scan: scans.as_ref().and_then(|it| it.last),
                 matched: scans.as_ref().and_then(|it| it.matched),
                 deployed: self.deployed.get(&name).copied(),
+                has_workloads: self.inventories.has_workloads(&name),
             };
 
             let Some(decision) = decide(facts, now) else { continue };
@@ -149,7 +150,8 @@ impl OnChange {
     /// `sites` starts with the one that has been unsaved for longest.
     async fn report(&mut self, sites: &[(String, Decision)], now: Time) {
         let overdue: Vec<_> = sites.iter().filter(|(_, decision)| decision.is_overdue).collect();
-        let longest = sites.first().map_or(0, |(_, it)| now.seconds_since(it.saved_time));
+        let first = sites.iter().find(|(_, decision)| decision.saves_changes);
+        let longest = first.map_or(0, |(_, it)| now.seconds_since(it.saved_time));
         let metrics = self.ctx.metrics.of::<OnChangeMetrics>();
         metrics.longest.set(longest.max(0));
         metrics.overdue.set(overdue.len() as i64);

@@ -154,9 +154,9 @@ pub struct DeletionPolicySpec {
     /// volumes are not detected, and need a schedule. It is on unless `intervalSeconds` is 0.
     #[serde(default, deserialize_with = "nullable::or_default")]
     pub backup_on_change: BackupOnChange,
-    /// If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
-    /// Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
-    /// It has no effect without the chart value `data.enabled`. Defaults to true.
+    /// If true, backups copy the files of every PVC to the backup store. A PVC without a copy makes the backup partial,
+    /// unless its Site excludes it. Unlike `backup.storeData`, it has no effect in an installation without movers.
+    /// Defaults to true.
     #[serde(default = "nullable::on", deserialize_with = "nullable::or_on")]
     pub copy_volumes: bool,
 }

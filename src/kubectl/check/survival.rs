@@ -82,7 +82,7 @@ fn remarks(setup: &Setup) -> Vec<String> {
             Some(format!("Sites list PVCs of StorageClass {class:?} in spec.data.exclude"))
         }
         Copies::NoSnapshots => Some(format!(
-            "StorageClass {class:?} is not copied, because it has no usable snapshots. You can {WITHOUT_SNAPSHOTS}"
+            "StorageClass {class:?} makes backups partial, because it has no usable snapshots. You can {WITHOUT_SNAPSHOTS}"
         )),
         Copies::RawBlock => Some(format!(
             "The raw block volumes of StorageClass {class:?} cannot be copied. Use a dump hook, or the Site's spec.data.snapshots"

@@ -129,7 +129,10 @@ impl Cluster {
         let name = site.map_or(names::DEFAULT_POLICY, |it| &it.spec.policy_ref.name);
         let policy = self.policy(name);
         let data = site.and_then(|it| it.spec.data.clone()).unwrap_or_default();
-        let reads_live = data.without_snapshot == Some(WithoutSnapshot::Live);
+        let reads_live = match data.without_snapshot {
+            Some(choice) => choice == WithoutSnapshot::Live,
+            None => self.storage.is_read_live(&volume),
+        };
         let is_excluded = volume.claim.as_ref().is_some_and(|claim| data.excludes(claim));
 
         let copies = match () {

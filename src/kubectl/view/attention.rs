@@ -14,7 +14,7 @@ use crate::kinds::{Condition, ConditionStatus, FleetHealth, Reason};
 const MAX_LISTED: usize = 10;
 
 /// Work in progress, a choice of the user, or a state that `status` shows in another place.
-const EXPECTED: [Reason; 10] = [
+const EXPECTED: [Reason; 11] = [
     Reason::Progressing,
     Reason::ObjectsNotReady,
     Reason::Restoring,
@@ -23,6 +23,7 @@ const EXPECTED: [Reason; 10] = [
     Reason::EntityNotActive,
     Reason::OtherDrillRuns,
     Reason::NotDrilled,
+    Reason::AwaitingFirstBackup,
     Reason::TooManySitesHit,
     Reason::Frozen,
 ];

@@ -16,8 +16,8 @@ const RETAIN_ADVICE: &str = "Turn on the recycle bin for these PVCs, or set the 
                              their volumes to Retain. See docs/reference/retention.md#recycle-bin";
 
 /// The choices for a class that cannot be copied safely.
-pub const WITHOUT_SNAPSHOTS: &str = "add a VolumeSnapshotClass, use a dump hook, or set the Site's \
-    spec.data to {store: true, withoutSnapshot: Live}, which is not safe for a database";
+pub const WITHOUT_SNAPSHOTS: &str = "add a VolumeSnapshotClass, list the PVC in the Site's \
+    spec.data.exclude and use a dump hook, or set spec.data.withoutSnapshot to Live, which is not safe for a database";
 
 /// The storage of the cluster. Each part is empty if the user cannot read it.
 #[derive(Debug, Default)]
@@ -91,6 +91,13 @@ impl Storage {
         has_snapshots && class.is_some_and(|it| it.provisions() && it.shares_with_mover().is_none())
     }
 
+    /// Whether a backup reads the volume while it is in use, unless its Site says otherwise.
+    pub fn is_read_live(&self, volume: &Volume) -> bool {
+        let class = self.classes.iter().find(|class| class.name == volume.class);
+        let is_shared = class.is_some_and(|it| it.shares_with_mover().is_some());
+        !self.can_clone(volume) && (is_shared || volume.is_local_or_shared())
+    }
+
     fn advice(&self, volume: &Volume) -> String {
         let how = match (self.can_clone(volume), volume.is_block) {
             (true, true) => "set the Site's spec.data.snapshots",
@@ -100,6 +107,9 @@ impl Storage {
             }
             (false, true) => {
                 "which has no usable snapshots, back up raw block volumes with a dump hook"
+            }
+            (false, false) if self.is_read_live(volume) => {
+                "live copies need the chart value data.enabled and the policy's copyVolumes"
             }
             (false, false) => &format!(
                 "which has no usable snapshots, {WITHOUT_SNAPSHOTS}. Each needs the chart value data.enabled"

@@ -57,6 +57,9 @@ pub fn backup_current(
             (Reason::BackupOverdue, format!("{newest}, and {limit}"))
         }
         (_, Err(why)) => (Reason::NoSchedule, format!("the Site has no backup schedule: {why}")),
+        _ if last.is_none() => {
+            (Reason::AwaitingFirstBackup, "the Site has no verified backup yet".to_owned())
+        }
         _ => (Reason::BackupCurrent, "no backup is overdue".to_owned()),
     };
     let type_ = ConditionType::BackupCurrent;
@@ -211,6 +214,7 @@ mod tests {
         let daily = json!({"schedule": "0 3 * * *"});
         assert_eq!(reason(&daily, Some(4 * HOUR), None, 50 * HOUR), "BackupCurrent");
         assert_eq!(reason(&daily, Some(4 * HOUR), None, 52 * HOUR), "BackupOverdue");
+        assert_eq!(reason(&daily, None, None, 1), "AwaitingFirstBackup");
         assert_eq!(reason(&daily, None, None, 28 * HOUR), "BackupOverdue");
         assert_eq!(reason(&daily, Some(0), Some(HOUR), HOUR), "BackupCurrent");
         assert_eq!(reason(&daily, Some(0), Some(HOUR), HOUR + 1), "BackupOverdue");

@@ -71,6 +71,9 @@ pub struct Volume {
     pub node_affinity: Option<Box<str>>,
 }
 
+/// Parts of the names of the drivers and provisioners that serve directories.
+const DIRECTORY_DRIVERS: [&str; 7] = ["nfs", "efs", "smb", "cephfs", "file", "local", "hostpath"];
+
 impl Volume {
     pub fn of(live: &Value) -> Self {
         let (metadata, spec) = (&live["metadata"], &live["spec"]);
@@ -132,6 +135,20 @@ impl Volume {
             node_affinity: spec["nodeAffinity"].get("required").map(|it| it.to_string().into()),
             is_temporary: metadata["labels"][names::LABEL_MOVER].is_string(),
         }
+    }
+
+    /// Whether it is storage of one node, or a shared file system. Such storage often has no snapshots at all.
+    pub fn is_local_or_shared(&self) -> bool {
+        let is_directory = self.storage.as_ref().is_some_and(|it| !it.starts_with("csi://"));
+        let driver = self.driver.as_deref().unwrap_or_default();
+        let affinity = self.node_affinity.as_deref().unwrap_or_default();
+        // The topology key of a driver for a node's disks names the node.
+        let is_on_one_node = ["/hostname\"", "/node\"", "/nodename\"", "/nodeid\""];
+
+        is_directory
+            || self.modes.iter().any(|it| it.ends_with("Many"))
+            || DIRECTORY_DRIVERS.iter().any(|it| driver.contains(it))
+            || is_on_one_node.iter().any(|it| affinity.contains(it))
     }
 
     /// Returns why no workload may start on it.
@@ -244,6 +261,33 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_cloud_disk_is_neither_local_nor_shared() {
+        let csi = |driver: &str, key: &str, mode: &str| {
+            let terms =
+                json!([{"matchExpressions": [{"key": key, "operator": "In", "values": ["a"]}]}]);
+            json!({
+                "csi": {"driver": driver, "volumeHandle": "h"}, "accessModes": [mode],
+                "nodeAffinity": {"required": {"nodeSelectorTerms": terms}},
+            })
+        };
+        let zone = "topology.kubernetes.io/zone";
+        for (spec, expected) in [
+            (json!({"hostPath": {"path": "/x"}}), true),
+            (json!({"local": {"path": "/x"}}), true),
+            (json!({"nfs": {"server": "n", "path": "/x"}}), true),
+            (csi("efs.csi.aws.com", zone, "ReadWriteOnce"), true),
+            (csi("driver.longhorn.io", zone, "ReadWriteMany"), true),
+            (csi("topolvm.io", "topology.topolvm.io/node", "ReadWriteOnce"), true),
+            (csi("ebs.csi.aws.com", zone, "ReadWriteOnce"), false),
+            (csi("rbd.csi.ceph.com", zone, "ReadWriteOncePod"), false),
+            (json!({"iscsi": {}}), false),
+        ] {
+            let volume = Volume::of(&json!({"spec": spec}));
+            assert_eq!(volume.is_local_or_shared(), expected, "{spec}");
+        }
+    }
 
     #[test]
     fn two_volumes_for_one_directory_have_the_same_storage() {

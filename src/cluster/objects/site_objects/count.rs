@@ -25,6 +25,8 @@ const FEW: usize = 2;
 pub struct Count {
     pub objects: i64,
     pub bytes: i64,
+    /// Whether one of them is a workload or a PVC.
+    pub has_workloads: bool,
     /// The digest that a backup of these objects would have.
     pub digest: Option<ShortDigest>,
     /// The digest that ignores routine changes. Only a live count has it.
@@ -34,6 +36,7 @@ pub struct Count {
 impl Count {
     fn add(&mut self, key: &ObjectKey, form: &str, used: &mut BTreeSet<String>) {
         used.insert(key.qualified_kind());
+        self.has_workloads |= key.runs_or_stores();
         self.objects += 1;
         self.bytes += i64::try_from(form.len()).unwrap_or(i64::MAX);
     }

@@ -116,7 +116,7 @@ async fn a_recovery_leaves_a_dead_zone_and_keeps_its_disks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all data"]
-async fn the_default_policy_reports_a_volume_that_it_cannot_copy() {
+async fn the_default_policy_copies_a_local_volume_live_or_is_partial() {
     let movers =
         "--set=data.enabled=true,imagePullSecrets[0].name=registry,data.mover.podLabels.team=ops";
     let Some(stage) = Stage::start(None, &[movers]).await else { return };
@@ -140,29 +140,30 @@ async fn the_default_policy_reports_a_volume_that_it_cannot_copy() {
     assert_eq!(original["data"], copy["data"]);
 
     // A pause of the workload must not make the next backup look like a loss.
-    for (name, runs) in [("paused", false), ("running", true)] {
+    for (name, runs, consistency) in [("paused", false, "Stopped"), ("running", true, "Live")] {
         scale_files(&stage, "local", runs);
         let backup = stage.back_up("local", name);
-        expect_condition(&backup, "DataStored", &["False", "local/files", "withoutSnapshot"]);
+        assert_eq!(backup["status"]["data"]["copies"][0]["consistency"], consistency, "{backup}");
         assert!(!condition(&backup, "LossDetected").starts_with("True"), "{backup}");
     }
-    assert!(!stage.bucket().join("data/site-local").exists());
-    stage.restorer.expect_line("backup ls local", 0, &["Monthly"]);
-    stage.restorer.expect_line("drill", 0, &["restored no files of 2 PVCs"]);
+    assert!(stage.bucket().join("data/site-local").exists());
+
+    stage.patch_site("local", &json!({"data": {"withoutSnapshot": "Fail"}}));
+    stage.restorer.expect_line("backup local", 3, &[]);
+    stage.restorer.expect_line("backup ls local", 0, &["Monthly", "partial"]);
+    stage.patch_site("local", &json!({"data": {"exclude": ["local/files"]}}));
+    stage.back_up("local", "excluded");
+    stage.patch_site("local", &json!({"data": null}));
 
     let metrics = stage.metrics();
-    assert!(metrics.contains("reprieve_unsaved_claims 1\n"), "{metrics}");
     assert!(metrics.contains(r#"saved_files_timestamp_seconds{name="cloud"}"#), "{metrics}");
-    let table = PluginUser(stage.sandbox.admin_kubeconfig()).expect_line(
-        "check",
-        0,
-        &["no usable snapshots", "Nobody receives"],
-    );
+    let table =
+        PluginUser(stage.sandbox.admin_kubeconfig()).expect_line("check", 0, &["Nobody receives"]);
     eprintln!("{table}{}", stage.admin.kubectl("get sites -o wide").expect_ok());
     let ends_with = |class, answer| {
         table.lines().any(|it| it.starts_with(class) && it.trim_end().ends_with(answer))
     };
-    assert!(ends_with("-", "objects only") && ends_with("standard", "yes (copy)"), "{table}");
+    assert!(ends_with("-", "(live copy)") && ends_with("standard", "yes (copy)"), "{table}");
 
     stage.patch_site("local", &json!({"data": {"withoutSnapshot": "Live"}}));
     expect_condition(&stage.back_up("local", "live"), "DataStored", &["True"]);

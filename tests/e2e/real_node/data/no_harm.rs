@@ -70,7 +70,8 @@ async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
         "share",
         json!({"reclaimPolicy": "Retain", "parameters": {"shareName": "company"}}),
     );
-    stage.create_site("acme", &json!({"data": {"snapshots": true, "store": true}}));
+    let data = json!({"snapshots": true, "store": true, "withoutSnapshot": "Fail"});
+    stage.create_site("acme", &json!({"data": data}));
     create_files(&stage, "acme", "share", "good");
 
     step("a backup refuses the clone, and the ways that it names work");
