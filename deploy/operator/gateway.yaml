@@ -42,6 +42,8 @@ spec:
         env:
         - name: MALLOC_MMAP_THRESHOLD_
           value: "1048576"
+        - name: REPRIEVE_CREDENTIALS_DIR
+          value: /etc/reprieve/store
         envFrom:
         - configMapRef:
             name: reprieve
@@ -78,6 +80,9 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         volumeMounts:
+        - mountPath: /etc/reprieve/store
+          name: store-credentials
+          readOnly: true
         - mountPath: /etc/reprieve/gateway
           name: ticket-key
           readOnly: true
@@ -100,6 +105,10 @@ spec:
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
       volumes:
+      - name: store-credentials
+        secret:
+          optional: true
+          secretName: reprieve-store
       - name: ticket-key
         secret:
           secretName: reprieve-gateway

@@ -29,6 +29,8 @@ spec:
               fieldPath: metadata.name
         - name: MALLOC_MMAP_THRESHOLD_
           value: "1048576"
+        - name: REPRIEVE_CREDENTIALS_DIR
+          value: /etc/reprieve/store
         envFrom:
         - configMapRef:
             name: reprieve
@@ -68,6 +70,9 @@ spec:
             port: metrics
           periodSeconds: 2
         volumeMounts:
+        - mountPath: /etc/reprieve/store
+          name: store-credentials
+          readOnly: true
         - mountPath: /etc/reprieve/keys
           name: keys
           readOnly: true
@@ -91,6 +96,10 @@ spec:
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
       volumes:
+      - name: store-credentials
+        secret:
+          optional: true
+          secretName: reprieve-store
       - name: keys
         secret:
           optional: true

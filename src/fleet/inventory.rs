@@ -67,6 +67,8 @@ struct State {
     shrunk: Arc<ShrunkSites>,
     /// The kinds that the counts have found, as `Kind.group`.
     kinds: BTreeSet<String>,
+    /// When a watch has last seen a new object of each kind. A full round that began earlier may lack it.
+    watched_kinds: HashMap<String, Time>,
     /// The digests of the last full round, until `on_change` takes them.
     scans: Vec<(String, Scan)>,
     wants_full_round: bool,
@@ -160,7 +162,13 @@ impl Inventories {
     }
 
     pub fn kinds(&self) -> BTreeSet<String> {
-        self.state().kinds.clone()
+        let state = self.state();
+        state.kinds.iter().chain(state.watched_kinds.keys()).cloned().collect()
+    }
+
+    /// Records that a Site has an object of this kind, without waiting for a count.
+    pub fn add_kind(&self, kind: &str, now: Time) {
+        self.state().watched_kinds.insert(kind.to_owned(), now);
     }
 
     pub fn last_full_round(&self) -> Option<Time> {
@@ -171,6 +179,7 @@ impl Inventories {
         let mut state = self.state();
         if full_round.is_some() {
             state.kinds.clear();
+            state.watched_kinds.retain(|_, seen| Some(*seen) >= full_round);
             state.last_full_round = full_round;
         }
         state.kinds.extend(kinds);
@@ -451,6 +460,16 @@ mod tests {
         all.poll(&site(Some(new)), apps(4, 4), at(109));
         assert_eq!(all.take_due(at(115), false), [""; 0]);
         assert_eq!(all.take_due(at(122), false), ["a"]);
+    }
+
+    #[test]
+    fn only_a_round_that_began_later_can_forget_a_watched_kind() {
+        let all = Inventories::default();
+        all.add_kind("Database.example.com", at(100));
+        all.record_kinds(BTreeSet::new(), Some(at(100)));
+        assert_eq!(all.kinds().len(), 1);
+        all.record_kinds(BTreeSet::new(), Some(at(101)));
+        assert_eq!(all.kinds().len(), 0);
     }
 
     fn apps(apps: i64, apps_ready: i64) -> Size {

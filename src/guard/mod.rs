@@ -24,7 +24,7 @@ pub use compare::{Difference, difference};
 pub use docs::docs_page;
 pub use mode::Mode;
 pub use object::{GuardKind, GuardObject, GuardPolicy, GuardRule, cascade_protection};
-pub use probe::{Probe, ProbeRequest, is_denied_by, probes};
+pub use probe::{Probe, ProbeRequest, forbidden_site, is_denied_by, probes};
 pub use rbac::flow::operator_flow;
 pub use rbac::operator::{
     RequiredPermission, explained_permissions, operator_permissions, operator_rbac,

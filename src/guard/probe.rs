@@ -39,12 +39,7 @@ pub fn probes() -> Vec<Probe> {
         Probe { policy: policy::DELETE_NAMESPACES, request: ProbeRequest::DeleteNamespace },
         Probe {
             policy: policy::OWNER_REFERENCES,
-            request: ProbeRequest::PatchSite(json!({"metadata": {"ownerReferences": [{
-                "apiVersion": "v1",
-                "kind": "ConfigMap",
-                "name": "probe",
-                "uid": "00000000-0000-0000-0000-000000000000",
-            }]}})),
+            request: ProbeRequest::PatchSite(json!({"metadata": {"ownerReferences": [owner()]}})),
         },
         Probe {
             policy: policy::APPROVALS,
@@ -61,6 +56,20 @@ pub fn probes() -> Vec<Probe> {
             )),
         },
     ]
+}
+
+fn owner() -> Value {
+    let uid = "00000000-0000-0000-0000-000000000000";
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "probe", "uid": uid})
+}
+
+/// Returns a Site whose creation the policy for owner references denies to every user.
+pub fn forbidden_site() -> Value {
+    json!({
+        "apiVersion": names::API_VERSION, "kind": "Site",
+        "metadata": {"name": "reprieve-probe", "ownerReferences": [owner()]},
+        "spec": {"id": "reprieve-probe", "tenant": {"name": "probe"}},
+    })
 }
 
 /// Whether an API server error is a denial by this policy and its own binding. Other errors, such

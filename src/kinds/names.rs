@@ -263,6 +263,11 @@ pub const ANNOTATION_ADOPTED_CONTACTS: &str = "reprieve.dev/adopted-contacts";
 /// On an adopted Site: the UID of a namespace. The first scheduled backup is due as soon as the Site
 /// owns that namespace. A restored Site has other UIDs, so it waits for its schedule.
 pub const ANNOTATION_FIRST_BACKUP: &str = "reprieve.dev/first-backup";
+
+/// The variable that names the directory in which the store's Secret is mounted.
+pub const CREDENTIALS_VARIABLE: &str = "REPRIEVE_CREDENTIALS_DIR";
+/// That directory in the Pods of the operator and the gateway.
+pub const CREDENTIALS_MOUNT: &str = "/etc/reprieve/store";
 /// Label on a Backup that the operator has created because the Site had changed. Its value is `true`.
 pub const LABEL_ON_CHANGE: &str = "reprieve.dev/on-change";
 

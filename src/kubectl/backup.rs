@@ -13,7 +13,9 @@ use super::view::reasons::reasons;
 use super::{Exit, backup_list, backup_release, kinds};
 use crate::kinds::format::quoted;
 use crate::kinds::format::size;
-use crate::kinds::{Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Site, names};
+use crate::kinds::{
+    Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Reason, Site, names,
+};
 
 /// How long to wait for a backup or a drill to finish.
 pub const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -92,10 +94,17 @@ async fn create_backups(session: &Session, sites: Vec<Site>, wait: bool) -> Resu
         say!("backup/{} created", created.name_any());
         all.push(created);
     }
-    let mut exit = Exit::Success;
+    let (mut exit, mut has_warned) = (Exit::Success, false);
     for live in all.iter_mut().filter(|_| wait) {
         let name = live.name_any();
-        *live = session.wait_until(&name, COMPLETION_TIMEOUT, Backup::has_ended).await?;
+        let has_ended = |backup: &Backup| {
+            if let Some(why) = store_problem(backup).filter(|_| !has_warned) {
+                has_warned = true;
+                say!("backup/{name} is waiting: {why}");
+            }
+            backup.has_ended()
+        };
+        *live = session.wait_until(&name, COMPLETION_TIMEOUT, has_ended).await?;
         if !live.is_verified() {
             exit = Exit::Unsuccessful;
         }
@@ -112,6 +121,12 @@ async fn create_backups(session: &Session, sites: Vec<Site>, wait: bool) -> Resu
     }
     print(&all)?;
     Ok(exit)
+}
+
+/// Returns why the store holds up a Backup.
+fn store_problem(backup: &Backup) -> Option<&str> {
+    let condition = backup.status.as_ref()?.conditions.get(ConditionType::Reconciling)?;
+    (condition.reason == Reason::StoreUnavailable.as_str()).then_some(&condition.message)
 }
 
 async fn show(session: &Session, name: &str) -> Result<Exit> {

@@ -20,12 +20,16 @@ const FULL: [&str; 6] = [
 ];
 /// Markers of authentication and authorization failures. Most, but not all, come with status 401 or
 /// 403.
-const DENIED: [&str; 5] = [
-    "AccessDenied",
+const DENIED: [&str; 3] = ["AccessDenied", "403 Forbidden", "401 Unauthorized"];
+/// Markers of a key that the server does not know, or no longer accepts.
+const INVALID_KEY: [&str; 7] = [
     "InvalidAccessKeyId",
     "XAdminUserNotFound",
-    "403 Forbidden",
-    "401 Unauthorized",
+    "SignatureDoesNotMatch",
+    "ExpiredToken",
+    "InvalidToken",
+    "AuthenticationFailed",
+    "invalid_grant",
 ];
 /// Markers of a request that is part of a multipart upload.
 const MULTIPART: [&str; 2] = ["?uploads", "uploadId="];
@@ -92,6 +96,13 @@ pub fn describe(error: &Error, url: &str) -> String {
             ""
         };
         return format!("the server does not support a request{}{advice}", code(&all));
+    }
+    if cloud && has(&INVALID_KEY) {
+        return format!(
+            "permission denied{}; the credentials are invalid or have expired. Put valid ones into \
+             the store's Secret, which needs no restart",
+            code(&all)
+        );
     }
     let denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
         || io_kind == Some(std::io::ErrorKind::PermissionDenied)

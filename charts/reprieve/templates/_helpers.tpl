@@ -44,6 +44,9 @@ REPRIEVE_STORE_READ_ONLY: "true"
 {{- if eq (toString .Values.guard.mode) "Warn" }}
 REPRIEVE_GUARD_MODE: Warn
 {{- end }}
+{{- if not .Values.guard.enabled }}
+REPRIEVE_READY_WITHOUT_GUARD: "true"
+{{- end }}
 {{- if ne .Values.keys.secretName "reprieve-keys" }}
 REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
 {{- end }}

@@ -85,6 +85,8 @@ spec:
             # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
             - name: MALLOC_MMAP_THRESHOLD_
               value: "1048576"
+            - name: REPRIEVE_CREDENTIALS_DIR
+              value: /etc/reprieve/store
             {{- if and .Values.drill.enabled (not (.Capabilities.APIVersions.Has "reprieve.dev/v1alpha1/RestoreDrill")) }}
             - name: REPRIEVE_INITIAL_DRILL
               value: {{ include "reprieve.initialDrill" . | quote }}
@@ -126,6 +128,9 @@ spec:
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
+            - name: store-credentials
+              mountPath: /etc/reprieve/store
+              readOnly: true
             - name: keys
               mountPath: /etc/reprieve/keys
               readOnly: true
@@ -140,6 +145,11 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        # The kubelet updates these files, so that a new key needs no restart.
+        - name: store-credentials
+          secret:
+            secretName: {{ .Values.store.secretName }}
+            optional: true
         - name: keys
           secret:
             secretName: {{ .Values.keys.secretName }}

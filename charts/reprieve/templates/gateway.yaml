@@ -88,6 +88,8 @@ spec:
             # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
             - name: MALLOC_MMAP_THRESHOLD_
               value: "1048576"
+            - name: REPRIEVE_CREDENTIALS_DIR
+              value: /etc/reprieve/store
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.env" . | nindent 12 }}
             {{- end }}
@@ -117,6 +119,9 @@ spec:
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
+            - name: store-credentials
+              mountPath: /etc/reprieve/store
+              readOnly: true
             - name: ticket-key
               mountPath: /etc/reprieve/gateway
               readOnly: true
@@ -127,6 +132,11 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        # The kubelet updates these files, so that a new key needs no restart.
+        - name: store-credentials
+          secret:
+            secretName: {{ $gateway.secretName | default .Values.store.secretName }}
+            optional: true
         # The operator creates this Secret.
         - name: ticket-key
           secret:

@@ -5,7 +5,10 @@ use serde_json::{Value, json};
 
 use super::chart_defaults;
 use super::workload::{MMAP_THRESHOLD, MMAP_THRESHOLD_VARIABLE, PORT, SETTINGS, STORE_SECRET};
-use crate::kinds::names::{DATA_NAMESPACE, GATEWAY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
+use crate::kinds::names::{
+    CREDENTIALS_MOUNT, CREDENTIALS_VARIABLE, DATA_NAMESPACE, GATEWAY, OPERATOR_ACCOUNT,
+    OPERATOR_NAMESPACE,
+};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 const MOVERS_ROLE: &str = "reprieve-movers";
@@ -50,13 +53,19 @@ fn pod(image: &str, labels: &Value) -> Value {
             { "configMapRef": { "name": SETTINGS } },
             { "secretRef": { "name": STORE_SECRET, "optional": true } },
         ],
-        "env": [{ "name": MMAP_THRESHOLD_VARIABLE, "value": MMAP_THRESHOLD }],
+        "env": [
+            { "name": MMAP_THRESHOLD_VARIABLE, "value": MMAP_THRESHOLD },
+            { "name": CREDENTIALS_VARIABLE, "value": CREDENTIALS_MOUNT },
+        ],
         "ports": [{ "name": "http", "containerPort": PORT }],
         "livenessProbe": { "httpGet": alive, "timeoutSeconds": 10 },
         "readinessProbe": { "httpGet": alive, "periodSeconds": 2, "timeoutSeconds": 10 },
         "resources": values["data"]["gateway"]["resources"],
         "securityContext": values["securityContext"],
-        "volumeMounts": [{ "name": "ticket-key", "mountPath": "/etc/reprieve/gateway", "readOnly": true }],
+        "volumeMounts": [
+            { "name": "store-credentials", "mountPath": CREDENTIALS_MOUNT, "readOnly": true },
+            { "name": "ticket-key", "mountPath": "/etc/reprieve/gateway", "readOnly": true },
+        ],
     });
 
     let selector = json!({ "matchLabels": labels });
@@ -74,8 +83,11 @@ fn pod(image: &str, labels: &Value) -> Value {
             "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector,
         }],
         "containers": [container],
-        // The operator creates this Secret.
-        "volumes": [{ "name": "ticket-key", "secret": { "secretName": GATEWAY } }],
+        "volumes": [
+            { "name": "store-credentials", "secret": { "secretName": STORE_SECRET, "optional": true } },
+            // The operator creates this Secret.
+            { "name": "ticket-key", "secret": { "secretName": GATEWAY } },
+        ],
     })
 }
 

@@ -3,7 +3,9 @@
 
 use serde_json::{Value, json};
 
-use crate::kinds::names::{KEYS_MOUNT, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
+use crate::kinds::names::{
+    CREDENTIALS_MOUNT, CREDENTIALS_VARIABLE, KEYS_MOUNT, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE,
+};
 
 /// The default image.
 pub const IMAGE: &str = concat!("reprieve:", env!("CARGO_PKG_VERSION"));
@@ -45,6 +47,7 @@ pub fn workload(image: &str) -> Vec<Value> {
         "env": [
             { "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } },
             { "name": MMAP_THRESHOLD_VARIABLE, "value": MMAP_THRESHOLD },
+            { "name": CREDENTIALS_VARIABLE, "value": CREDENTIALS_MOUNT },
         ],
         "ports": [{ "name": "metrics", "containerPort": PORT }],
         "startupProbe": startup,
@@ -58,7 +61,10 @@ pub fn workload(image: &str) -> Vec<Value> {
             "capabilities": { "drop": ["ALL"] },
             "readOnlyRootFilesystem": true,
         },
-        "volumeMounts": [{ "name": "keys", "mountPath": KEYS_MOUNT, "readOnly": true }],
+        "volumeMounts": [
+            { "name": "store-credentials", "mountPath": CREDENTIALS_MOUNT, "readOnly": true },
+            { "name": "keys", "mountPath": KEYS_MOUNT, "readOnly": true },
+        ],
     });
     let pod = json!({
         "serviceAccountName": OPERATOR_ACCOUNT,
@@ -76,7 +82,10 @@ pub fn workload(image: &str) -> Vec<Value> {
             "labelSelector": { "matchLabels": labels },
         }],
         "containers": [container],
-        "volumes": [{ "name": "keys", "secret": { "secretName": KEYS_SECRET, "optional": true } }],
+        "volumes": [
+            { "name": "store-credentials", "secret": { "secretName": STORE_SECRET, "optional": true } },
+            { "name": "keys", "secret": { "secretName": KEYS_SECRET, "optional": true } },
+        ],
     });
     let selector = json!({ "matchLabels": labels });
     vec![

@@ -49,6 +49,11 @@ pub struct Args {
     #[arg(long, env = "REPRIEVE_GUARD_MODE", value_name = "MODE", value_enum, default_value_t)]
     pub(super) guard_mode: Mode,
 
+    /// Report ready even though the admission policies are not enforced. The Helm chart sets this if
+    /// `guard.enabled` is false.
+    #[arg(long, env = "REPRIEVE_READY_WITHOUT_GUARD")]
+    pub(super) ready_without_guard: bool,
+
     /// The address for /livez, /readyz and /metrics. They are served without TLS or authentication.
     /// `[::]` covers IPv6 and IPv4.
     #[arg(long, env = "REPRIEVE_LISTEN", value_name = "ADDR:PORT", default_value = crate::cli::listen::DEFAULT)]

@@ -115,6 +115,11 @@ async fn run(args: &Args) -> Result<ExitCode> {
 
     let elector =
         Elector::new(client.clone(), identity, args.lease_config(), metrics.failures().clone());
+    let installation = startup::Installation {
+        guard: (!args.ready_without_guard).then_some(args.guard_mode),
+        policy: Initial::clone(&args.initial_policy),
+        metrics: metrics.clone(),
+    };
     let operator = Operator {
         client,
         config,
@@ -140,7 +145,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
         concurrency: args.concurrency,
         guard_mode: args.guard_mode,
         movers: movers::Choice::of(args.mover_settings.as_ref(), &args.store.store_url),
-        unconfirmed: Some(Initial::clone(&args.initial_policy)),
+        unconfirmed: Some(installation),
         elector,
     };
     let mut operator = tokio::spawn(operator.work(down));
@@ -175,8 +180,8 @@ struct Operator {
     concurrency: u16,
     guard_mode: Mode,
     movers: movers::Choice,
-    /// The policy of the installation, until its check has started.
-    unconfirmed: Option<Initial>,
+    /// The installation, until its check has started.
+    unconfirmed: Option<startup::Installation>,
     elector: Elector,
 }
 
@@ -218,8 +223,8 @@ impl Operator {
 
     async fn next_term(&mut self) -> Term {
         self.wait_for_cluster().await;
-        if let Some(policy) = self.unconfirmed.take() {
-            tokio::spawn(startup::confirm(self.client.clone(), policy, self.ready.clone()));
+        if let Some(installation) = self.unconfirmed.take() {
+            tokio::spawn(installation.confirm(self.client.clone(), self.ready.clone()));
         }
         let Self { ready, server, .. } = self;
         self.elector

@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
+use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Client, Resource};
 use serde_json::Value;
@@ -19,7 +19,7 @@ use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::guard_state::GuardState;
-use crate::cluster::runtime::metrics::Policy;
+use crate::cluster::runtime::metrics::{Metrics, Policy};
 use crate::guard::{
     self, GuardKind, GuardObject, Mode, Probe, ProbeRequest, difference, is_denied_by,
 };
@@ -74,6 +74,27 @@ pub async fn observe_guard(ctx: &Context, targets: &ProbeTargets) -> Result<Guar
         }
     }
     Ok(state)
+}
+
+/// Returns why the guard is not enforced yet. Its probe needs no existing object, unlike those of [`observe_guard`].
+pub async fn unenforced(client: &Client, mode: Mode, metrics: &Metrics) -> Result<Option<String>> {
+    if let Some(problem) = compare(client, mode).await?.problems.into_iter().next() {
+        return Ok(Some(problem));
+    }
+
+    let policy = guard::policy::OWNER_REFERENCES;
+    let resource = ApiResource::erase::<Site>(&());
+    let site =
+        serde_json::from_value(guard::forbidden_site()).map_err(|it| Error::other(policy, it))?;
+    let params = PostParams { dry_run: true, ..Default::default() };
+    match Api::<DynamicObject>::all_with(client.clone(), &resource).create(&params, &site).await {
+        Err(kube::Error::Api(status)) if is_denied_by(&status.message, policy) => {
+            metrics.guard_probes.get_or_create(&Policy { policy }).inc();
+            Ok(None)
+        }
+        Ok(_) => Ok(Some(format!("policy {policy} allowed a forbidden dry-run request"))),
+        Err(error) => Err(error).during(format!("probe {policy}")),
+    }
 }
 
 /// Returns whether the guard refuses the dry run that is always frozen in the mode `Freeze`.

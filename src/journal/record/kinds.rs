@@ -1,4 +1,5 @@
-//! Runs one watch for each kind that a Site can have, while a DeletionPolicy has a recycle bin. The circuit breaker alone needs only four.
+//! Runs one watch for each kind that a Site can have, while a DeletionPolicy has a recycle bin. The circuit breaker needs
+//! only four, and the protection of CRDs only the custom kinds.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable_kind;
 use crate::cluster::{Loop, Result, Shutdown};
 use crate::fleet::follow;
-use crate::fleet::inventory::Inventories;
 use crate::kinds::names::DEFAULT_POLICY;
 
 /// These count as used before a watch or the inventory has found them in a Site.
@@ -45,7 +45,6 @@ const TICK: Duration = Duration::from_millis(500);
 
 pub struct Watches {
     recorder: Arc<Recorder>,
-    inventories: Inventories,
     /// Dropping an entry stops its watch.
     running: HashMap<String, (Kind, JoinSet<()>)>,
     crd_changed: Arc<Mutex<Option<Instant>>>,
@@ -67,7 +66,7 @@ impl Loop for Watches {
 }
 
 impl Watches {
-    pub fn new(recorder: Arc<Recorder>, inventories: Inventories, down: &Shutdown) -> Self {
+    pub fn new(recorder: Arc<Recorder>, down: &Shutdown) -> Self {
         let crd_changed = Arc::new(Mutex::new(None));
         let changed = crd_changed.clone();
         let api =
@@ -75,11 +74,12 @@ impl Watches {
         let events = watcher(api, watcher::Config::default().page_size(CRD_PAGE)).default_backoff();
         follow(None, events, down, move |_| *changed.lock() = Some(Instant::now()));
 
-        Self { recorder, inventories, running: HashMap::new(), crd_changed }
+        Self { recorder, running: HashMap::new(), crd_changed }
     }
 
     async fn update(&mut self) -> Result<()> {
-        let Self { recorder, inventories, running, crd_changed } = self;
+        let Self { recorder, running, crd_changed } = self;
+        let inventories = &recorder.inventories;
         let bins: std::collections::BTreeMap<_, _> = recorder
             .fleet
             .rows()
@@ -87,9 +87,13 @@ impl Watches {
             .filter_map(|(name, spec)| Some((name.to_owned(), spec.bin()?.clone())))
             .collect();
         let has_bin = !bins.is_empty();
-        let has_breaker =
-            recorder.fleet.rows().policy(DEFAULT_POLICY).is_some_and(|it| it.breaker().is_some());
-        if !has_bin && !has_breaker {
+        let default = recorder
+            .fleet
+            .rows()
+            .policy(DEFAULT_POLICY)
+            .map(|it| (it.breaker().is_some(), it.protect_crds));
+        let (has_breaker, protects_crds) = default.unwrap_or_default();
+        if !has_bin && !has_breaker && !protects_crds {
             running.clear();
             *recorder.coverage.lock() = Default::default();
             return Ok(());
@@ -113,8 +117,11 @@ impl Watches {
         {
             let name = ObjectKey::new(&kind.resource.group, &kind.resource.kind, None, "")
                 .qualified_kind();
-            if !has_bin
-                && !breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind))
+            let is_counted =
+                breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind));
+            if !(has_bin
+                || has_breaker && is_counted
+                || protects_crds && watch::may_be_custom(kind))
             {
                 continue;
             }

@@ -36,6 +36,7 @@ pub async fn run(
     let recorder = Arc::new(Recorder {
         ctx: ctx.clone(),
         fleet,
+        inventories,
         suspects,
         coverage: Default::default(),
         queue: Default::default(),
@@ -50,6 +51,6 @@ pub async fn run(
         repeat(ctx.clone(), Reader::new(recorder.clone()), down.clone()),
         repeat(ctx.clone(), ChangeFlusher::new(recorder.clone(), store.clone()), down.clone()),
         repeat(ctx.clone(), Flusher::new(recorder.clone(), store), down.clone()),
-        repeat(ctx, Watches::new(recorder, inventories, &down), down.clone()),
+        repeat(ctx, Watches::new(recorder, &down), down.clone()),
     );
 }

@@ -19,6 +19,7 @@ use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{Context, Result};
 use crate::fleet::Fleet;
+use crate::fleet::inventory::Inventories;
 use crate::journal::details::{Details, Writer, earliest};
 use crate::journal::facts::HELM_RELEASE;
 use crate::kinds::{DeletionPhase, Site, Time, names};
@@ -27,6 +28,7 @@ use crate::store::{Identity, journal};
 pub struct Recorder {
     pub ctx: Context,
     pub fleet: Fleet,
+    pub inventories: Inventories,
     pub suspects: Arc<Suspects>,
     pub coverage: Mutex<Coverage>,
     pub queue: Mutex<Queue>,

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use kube::Api;
 use kube::api::{DynamicObject, ListParams, WatchEvent, WatchParams};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::recorder::Recorder;
-use crate::cluster::During;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::gaps::{Gap, Position};
+use crate::cluster::{During, Pages};
 use crate::kinds::{Time, names};
 
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
@@ -23,6 +24,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(90);
 
 /// A watch that takes longer to start leaves a gap.
 const START_SECONDS: i64 = 15;
+
+const PAGE: u32 = 500;
 
 /// The subjects of its failures are kinds.
 pub const NAME: &str = "journal-watches";
@@ -39,6 +42,11 @@ struct Watch {
     closed: Option<Time>,
     /// The UIDs of the terminating objects that are recorded. Their finalizers may still change them.
     recorded: HashSet<String>,
+}
+
+/// The group of a CRD must have a dot.
+pub fn may_be_custom(kind: &Kind) -> bool {
+    kind.resource.group.contains('.')
 }
 
 pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
@@ -93,6 +101,32 @@ impl Watch {
         self.position(|it| (it.version, it.time) = (version, now));
         self.recorded.clear();
         self.recorder.changes.known.lock().clear();
+        if last.is_unused && may_be_custom(&self.kind) {
+            self.find_use().await?;
+        }
+        Ok(())
+    }
+
+    /// Tells the inventory that the kind is in use, if this is a Site's object. That protects its CRD.
+    fn notice_use(&self, live: &Value) -> bool {
+        let is_used = !is_derived(live) && self.recorder.is_of_site(live);
+        if is_used {
+            self.recorder.inventories.add_kind(&self.name, self.recorder.ctx.now());
+        }
+        is_used
+    }
+
+    /// A CRD and its first object are often created together, before the watch starts.
+    async fn find_use(&self) -> kube::Result<()> {
+        let resource = &self.kind.resource;
+        let api = Api::<DynamicObject>::all_with(self.recorder.ctx.client.clone(), resource);
+        let mut pages = Pages::of(PAGE);
+        while let Some(page) = pages.read_metadata(&api).await? {
+            let live = |metadata| json!({ "apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata });
+            if page.into_iter().any(|it| self.notice_use(&live(it.metadata))) {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -152,6 +186,12 @@ impl Watch {
     /// Returns the version of the event.
     async fn handle(&mut self, event: WatchEvent<Value>) -> kube::Result<Option<String>> {
         self.recorder.notice_change(&event, &self.kind, self.replays_since);
+        if let WatchEvent::Added(live) = &event
+            && may_be_custom(&self.kind)
+        {
+            self.notice_use(live);
+        }
+
         let (live, is_gone) = match event {
             WatchEvent::Added(live) | WatchEvent::Modified(live) => (live, false),
             WatchEvent::Deleted(live) => (live, true),

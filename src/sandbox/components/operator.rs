@@ -92,6 +92,8 @@ async fn start(sandbox: &Sandbox, kubeconfig: &Path, args: &[&str]) -> Result<Op
             flag("listen", listen.to_string()),
             // A caller that wants keys names them in `args`.
             "--allow-unencrypted".into(),
+            // A caller may have damaged the guard on purpose.
+            "--ready-without-guard".into(),
         ];
         if !args.iter().any(|arg| arg.starts_with("--leader-elect")) {
             command.extend(LEASE.map(OsString::from));

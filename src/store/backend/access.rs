@@ -54,6 +54,8 @@ pub struct Access {
 #[derive(Debug, Default)]
 struct State {
     permit: Permit,
+    /// Why the last check could not read the owner.
+    unreadable: Option<String>,
     other_cluster: OtherCluster,
     side: Option<Arc<dyn ObjectStore>>,
     /// Whether the side store may contain notes.
@@ -73,6 +75,10 @@ impl Access {
 
     pub fn set_permit(&self, permit: Permit) {
         self.state().permit = permit;
+    }
+
+    pub fn set_unreadable(&self, why: Option<String>) {
+        self.state().unreadable = why;
     }
 
     /// Whether this process has confirmed its claim, and has seen no other owner since.
@@ -119,14 +125,18 @@ impl Access {
         if self.read_only {
             return Some(READ_ONLY.to_owned());
         }
-        match &self.state().permit {
+        let state = self.state();
+        match &state.permit {
             Permit::Always => None,
             Permit::Until(monotonic, wall)
                 if Instant::now() < *monotonic && SystemTime::now() < *wall =>
             {
                 None
             }
-            Permit::Until(..) | Permit::Unconfirmed => Some(UNCONFIRMED.to_owned()),
+            Permit::Until(..) | Permit::Unconfirmed => Some(match &state.unreadable {
+                Some(why) => format!("this cluster cannot confirm that it owns the store: {why}"),
+                None => UNCONFIRMED.to_owned(),
+            }),
             Permit::Refused(why) => Some(why.clone()),
         }
     }

@@ -15,6 +15,7 @@ use object_store::{
 };
 use url::Url;
 
+use super::credentials::{self, Rereading, Variables};
 use super::options::Options;
 use super::store_url::{FORMS, parse};
 use crate::store::error::StoreError;
@@ -79,7 +80,8 @@ fn connect_with(
                 false => <$builder>::new(),
             };
             let client = client_options($prefix, options);
-            let mut builder = $defaults(builder.with_client_options(client)).with_retry(retry);
+            let mut builder =
+                $defaults(builder.with_client_options(client.clone())).with_retry(retry.clone());
             for (key, value) in &options.settings {
                 let parsed = key.to_ascii_lowercase().parse();
                 let Ok(key) = parsed else {
@@ -87,7 +89,29 @@ fn connect_with(
                 };
                 builder = builder.with_config(key, value);
             }
-            let store = builder.with_url(text).build().map_err(unusable)?;
+            let builder = builder.with_url(text);
+            let mut store = builder.clone().build().map_err(unusable)?;
+            if let Some(directory) = credentials::directory().filter(|_| options.reads_environment)
+            {
+                let (url, settings) = (text.to_owned(), options.settings.clone());
+                let build = move |variables: &Variables| {
+                    let mut other = <$builder>::new()
+                        .with_client_options(client.clone())
+                        .with_retry(retry.clone());
+                    let own = variables.iter().filter(|(name, _)| name.starts_with($prefix));
+                    for (name, value) in
+                        own.chain(settings.iter().map(|(name, value)| (name, value)))
+                    {
+                        if let Ok(key) = name.to_ascii_lowercase().parse() {
+                            other = other.with_config(key, value);
+                        }
+                    }
+                    Ok(other.with_url(&url).build()?.credentials().clone())
+                };
+                let rereading =
+                    Rereading::new(&directory, store.credentials().clone(), Box::new(build));
+                store = builder.with_credentials(Arc::new(rereading)).build().map_err(unusable)?;
+            }
             Ok(if prefix.as_ref().is_empty() {
                 Arc::new(store) as Arc<dyn ObjectStore>
             } else {

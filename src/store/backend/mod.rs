@@ -3,6 +3,7 @@
 pub mod access;
 mod checksum;
 pub mod connect;
+mod credentials;
 mod directory;
 pub mod options;
 pub mod request_check;

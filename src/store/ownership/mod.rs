@@ -143,7 +143,9 @@ impl Ownership {
         // A failed check resets the timer, because the owner may also have been unable to reach the
         // store.
         let silent_since = self.silent_since.take();
-        let Observed { owner, has_claim, heartbeat } = self.store.read_owner().await?;
+        let observed = self.store.read_owner().await;
+        self.store.access.set_unreadable(observed.as_ref().err().map(StoreError::to_string));
+        let Observed { owner, has_claim, heartbeat } = observed?;
         let name = owner.as_ref().map(|owner| owner.cluster.as_str());
         let term = owner.as_ref().map(|owner| owner.term);
         self.term = self.term.max(term.unwrap_or(0));

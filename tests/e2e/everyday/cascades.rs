@@ -13,6 +13,7 @@ async fn a_crd_with_objects_in_a_site_is_deleted_only_on_purpose() {
         .kubectl(r#"patch dpol default --type=merge -p {"spec":{"protectCrds":false}}"#)
         .expect_ok();
     office.site("acme", 1, false);
+    admin.wait_until("site acme", "its count", |it| it["status"]["inventory"].is_object());
     for (kind, plural, namespace) in [("Key", "keys", "acme"), ("Toy", "toys", "default")] {
         let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
         let spec = json!({"group": "example.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural}, "versions": [version]});
@@ -35,6 +36,10 @@ async fn a_crd_with_objects_in_a_site_is_deleted_only_on_purpose() {
             it["metadata"]["labels"].is_object() == is_on
         });
     };
+    // No count is due, so only a watch can find the new kind in time.
+    admin
+        .wait_until("crd keys.example.com", "its label", |it| it["metadata"]["labels"].is_object());
+    protect(false);
     delete("keys").expect_ok();
     protect(true);
     let allow = "annotate crd keys.example.com reprieve.dev/allow-deletion=true";

@@ -17,7 +17,7 @@ mod starting;
 mod suggested_requests;
 mod tenants;
 mod tiers;
-mod undo;
+pub mod undo;
 
 use std::path::Path;
 

@@ -505,6 +505,7 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_KEYS_DIR",
         "REPRIEVE_ALLOW_UNENCRYPTED",
         "REPRIEVE_GUARD_MODE",
+        "REPRIEVE_READY_WITHOUT_GUARD",
         "REPRIEVE_INITIAL_DRILL",
         "REPRIEVE_INITIAL_POLICY",
         "REPRIEVE_MOVER_SETTINGS",

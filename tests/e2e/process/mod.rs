@@ -53,6 +53,7 @@ async fn operator_handles_failover_startup_errors_and_shutdown() {
     lease::releases_a_lease_that_changed_since_the_last_read(&fixture).await;
     ready::reports_missing_permissions(&fixture).await;
     ready::reports_mismatched_crds(&fixture);
+    ready::waits_for_the_guard(&fixture);
     let (mut first, mut second) = lease::second_operator_stands_by(&fixture).await;
     lease::standby_takes_over_promptly_after_a_graceful_shutdown(&mut first, &second).await;
     lease::standby_takes_over_from_a_killed_leader(&mut first, &mut second).await;

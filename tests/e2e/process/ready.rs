@@ -102,6 +102,18 @@ pub fn reports_mismatched_crds(fixture: &Fixture) {
     fixture.admin.kubectl("delete lease reprieve -n reprieve-system").expect_ok();
 }
 
+pub fn waits_for_the_guard(fixture: &Fixture) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/admission/reprieve-freeze.yaml");
+    fixture.admin.kubectl("delete validatingadmissionpolicybinding reprieve-freeze").expect_ok();
+    let starting = start(fixture, "no-guard", &fixture.sandbox.operator_kubeconfig());
+    until_ready(starting.listen, 503, &["guard is not enforced", "reprieve-freeze"], WAIT_TIMEOUT);
+
+    fixture.admin.kubectl(&format!("apply --server-side -f {}", file.display())).expect_ok();
+    until_ready(starting.listen, 200, &["ok"], WAIT_TIMEOUT);
+    drop(starting);
+    fixture.admin.kubectl("delete lease reprieve -n reprieve-system").expect_ok();
+}
+
 /// Simulates a DeletionPolicy that was stored under another version of its CRD.
 pub fn unparsable_object_does_not_block_others(fixture: &Fixture, operator: &Operator) {
     let crd = "crd/deletionpolicies.reprieve.dev";

@@ -8,6 +8,7 @@ mod clusters;
 mod controllers;
 mod crashes;
 mod data;
+mod defaults;
 mod first_pages;
 mod game_day;
 mod install;

@@ -39,7 +39,7 @@ use crate::support::checks::text;
 pub(super) const DATABASE: &str = include_str!("../../../../src/sandbox/demo/database.yaml");
 
 /// Returns the start of a command that undoes only what happens from now on.
-pub(super) fn undo_from_now() -> String {
+pub fn undo_from_now() -> String {
     std::thread::sleep(Duration::from_millis(1100));
     format!("undo --since={}", chrono::Utc::now().format("%FT%TZ"))
 }
