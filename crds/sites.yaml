@@ -85,7 +85,8 @@ spec:
                   keepSeconds:
                     description: |-
                       The minimum time to keep each backup, in seconds, from one hour to ten years. The newest
-                      verified backup of an existing Site is always kept. Defaults to 2592000 (30 days).
+                      verified backup of an existing Site is always kept. With the schedule `none`, it applies only to automatic
+                      backups. Defaults to 2592000 (30 days).
                     format: int64
                     maximum: 315360000.0
                     minimum: 3600.0

@@ -81,4 +81,4 @@ jobs:
         run: |
           version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
           tests/acceptance/run.sh --kubeconfig kind.kubeconfig --image "reprieve:$version"
-          echo "::warning::No volume was copied or restored from a bucket, because kind has no CSI snapshots."
+          echo "::warning::No volume was copied or restored from a bucket, because this job has no bucket."

@@ -43,7 +43,7 @@ spec:
     reason: Forbidden
   - expression: >-
       request.operation != 'CREATE' || variables.name != 'default' ||
-      variables.weaker.size() == 0 || variables.mayWeaken
+      variables.weaker.size() == 0 || variables.isInstalled || variables.mayWeaken
     message: >-
       creating a default DeletionPolicy that is weaker than the built-in policy needs
       the RBAC verb weaken on it
@@ -83,6 +83,11 @@ spec:
   - expression: >-
       authorizer.group('reprieve.dev').resource('deletionpolicies').name(variables.name) .check('weaken').allowed()
     name: mayWeaken
+  - expression: >-
+      request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
+      && variables.weaker.all(field, field.split('.')[0] in ['recycleBin',
+      'protectCrds', 'copyVolumes', 'backupOnChange', 'breaker'])
+    name: isInstalled
   - expression: "'This needs the RBAC verb weaken on deletionpolicies.reprieve.dev ' + variables.name + '. Ask an administrator to run: kubectl create clusterrole <role> --verb=weaken --resource=deletionpolicies.reprieve.dev --resource-name=' + variables.name + ' && kubectl create clusterrolebinding <role> --clusterrole=<role> --user=' + request.userInfo.username"
     name: how
 ---

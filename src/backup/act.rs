@@ -21,7 +21,7 @@ use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::kinds::{ChangedObjects, Reason, StoredVolume, Time};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Entry, Expected, Header,
-    Safety, Storage, Store, StoreError, Tiers, Volumes, Written, archive, catalogue,
+    Safety, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
 };
 
 /// Writes the archive. Does not modify any of the Site's objects.
@@ -159,9 +159,7 @@ pub async fn publish(
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
     let is_sound = result.held.is_empty()
         || loss::compare_held(store, &job, &mut entry, &read.tally).await.map_err(unavailable)?;
-    if entry.can_have_tiers() {
-        entry.tiers = Tiers::assign(job.keep_backups, entry.time, is_sound);
-    }
+    entry.assign_tiers(job.keep_backups, is_sound);
     // Failures are saved before the first attempt, so its entry lacks no more than this one.
     if !is_published {
         store.add_to_catalogue(&entry).await.map_err(unavailable)?;

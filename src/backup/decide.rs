@@ -199,7 +199,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
                 Some(Box::new(LastArchive {
                     location: status.location?,
                     digest: status.digest?,
-                    keep_seconds: live.spec.backup.as_ref().map(|backup| backup.keep_seconds),
+                    keep_seconds: live.spec.keep_seconds(),
                 }))
             }),
     }

@@ -155,7 +155,9 @@ mod tests {
             (json!({"mode": "Freeze"}), Mode::Warn, Some(Freeze)),
             (json!({"mode": "Off"}), Mode::Enforce, None),
         ] {
-            let spec = serde_json::from_value(json!({"breaker": breaker})).unwrap();
+            let spec =
+                serde_json::from_value(json!({"environment": "Production", "breaker": breaker}))
+                    .unwrap();
             let found = settings(Some(&DeletionPolicy::new("default", spec)), guard);
             assert_eq!(found.and_then(|it| it.mode), expected, "{breaker} {guard:?}");
         }

@@ -174,7 +174,8 @@ pub struct BackupSchedule {
     #[serde(default)]
     pub suspend: bool,
     /// The minimum time to keep each backup, in seconds, from one hour to ten years. The newest
-    /// verified backup of an existing Site is always kept. Defaults to 2592000 (30 days).
+    /// verified backup of an existing Site is always kept. With the schedule `none`, it applies only to automatic
+    /// backups. Defaults to 2592000 (30 days).
     #[serde(default = "default_keep_seconds")]
     #[schemars(range(min = 3600, max = 315_360_000))]
     pub keep_seconds: i64,
@@ -253,6 +254,11 @@ impl SiteSpec {
     pub fn schedule(&self) -> Option<BackupSchedule> {
         let backup = self.backup.clone().unwrap_or_default();
         (!BackupSchedule::is_off(&backup.schedule)).then_some(backup)
+    }
+
+    /// Returns after how long a backup without its own time expires. Only a schedule that the Site names sets that.
+    pub fn keep_seconds(&self) -> Option<i64> {
+        self.backup.as_ref().and(self.schedule()).map(|it| it.keep_seconds)
     }
 
     /// Returns whether `spec.claims` declares a PVC, given as `namespace/name`, as disposable.

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Exit;
 use super::output::{print, say};
-use super::session::Session;
+use super::session::{Session, with_operation};
 use crate::cli::permissions::require;
 use crate::cli::times;
 use crate::kinds::names::{ANNOTATION_UNFREEZE, DEFAULT_POLICY, VERB_WEAKEN};
@@ -44,6 +44,14 @@ pub async fn unfreeze(session: &Session, args: &Args) -> Result<Exit> {
     if let Some(down) = session.operator_down().await {
         bail!("{down}. See docs/runbooks/breaker.md");
     }
+    let policy = with_operation(
+        session.all::<DeletionPolicy>().get_opt(DEFAULT_POLICY).await,
+        "read the DeletionPolicy default",
+    )?;
+    ensure!(
+        policy.is_some(),
+        "the DeletionPolicy default is missing. Apply it again, or restart the operator, which creates it"
+    );
     let patch = json!({ "metadata": { "annotations": { (ANNOTATION_UNFREEZE): json!(order).to_string() } } });
     session
         .patch::<DeletionPolicy>(DEFAULT_POLICY, &patch, "annotate the DeletionPolicy default")

@@ -200,7 +200,7 @@ mod tests {
         let (reason, text) = in_force(&site, &done);
         assert_eq!(reason, Reason::LegalHold);
         assert!(
-            ["unretained PVCs acme/cache;", "copy, acme/db;", "no backups are"]
+            ["unretained PVCs acme/cache;", "copy, acme/db;", "changes between backups"]
                 .iter()
                 .all(|it| text.contains(it)),
             "{text}"

@@ -379,7 +379,7 @@ fn reports_whether_hooks_are_valid() {
     assert_eq!(again.events, []);
     let good = with(json!(decision.status), HookCheck::Rejected(vec![]));
     assert_eq!(condition(&good).map(|(status, _)| status), Some(ConditionStatus::True));
-    assert_eq!(good.requeue, None);
+    assert!(good.requeue > Some(WAIT_INTERVAL), "only the age of its backups is checked again");
     // The condition is removed together with the hooks.
     let site = site(json!({ "status": good.status }));
     assert_eq!(condition(&decide(&facts(site, ours()), at(0))), None, "the Site has no hooks");

@@ -158,7 +158,7 @@ if grep -qF "Copy: Passed" check.txt; then
     expect_intact acme
     untested=''
 else
-    untested='. No volume was copied, because that needs --store and a class with snapshots'
+    untested='. No volume was copied, because that needs --store'
 fi
 
 step "A namespace without the label is reported"

@@ -51,10 +51,11 @@ fn repository(facts: &Facts) -> Repository {
 }
 
 fn need(facts: &Facts, site: &Site, now: Time) -> Need {
-    let (backup, keep) = (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
-    // The automatic backups of a Site without `spec.backup` share their generation too.
-    let keep =
-        keep.or((backup.spec.purpose == BackupPurpose::Scheduled).then(default_keep_seconds));
+    let (backup, keep) = (&facts.backup, site.spec.keep_seconds());
+    // The automatic backups of a Site that names no schedule share their generation too.
+    let automatic =
+        site.spec.backup.as_ref().map_or_else(default_keep_seconds, |it| it.keep_seconds);
+    let keep = keep.or((backup.spec.purpose == BackupPurpose::Scheduled).then_some(automatic));
     let keep = keep.map(|seconds| with_tiers(seconds, facts.keep_backups));
     let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
     Need::new(keep, backup.spec.keep_until_time, &group.unwrap_or_default(), now)

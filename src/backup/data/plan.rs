@@ -124,7 +124,7 @@ fn problem(
         return Some(why);
     }
     if live.is_block() {
-        return Some("it is a raw block volume, which cannot be copied; list it in the Site's spec.data.exclude".to_owned());
+        return Some("it is a raw block volume, which cannot be copied; to leave it out of the backups and the recycle bin, list it in the Site's spec.data.exclude".to_owned());
     }
     if is_quiet || may_read_live(facts, live) {
         return None;
@@ -138,8 +138,8 @@ fn problem(
         });
     Some(format!(
         "it is in use and {why}. To read it while it is being written, which is not \
-         safe for a database, set the Site's spec.data.withoutSnapshot to Live. To leave it out, list it \
-         in spec.data.exclude"
+         safe for a database, set the Site's spec.data.withoutSnapshot to Live. To leave it out of the backups and \
+         the recycle bin, list it in spec.data.exclude"
     ))
 }
 

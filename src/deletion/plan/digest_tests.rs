@@ -22,10 +22,13 @@ fn matches_the_documented_canonical_form() {
     let (mut head, entities) = planned(&["b", "a"]);
     head.policy_uid = None;
     let policy = concat!(
-        r#"{"backup":{"drillBeforePurge":false,"keepSeconds":2592000},"blastRadius":{"hardMaxEntities":100,"maxEntities":10,"#,
+        r#"{"backup":{"drillBeforePurge":false,"keepSeconds":2592000},"backupOnChange":{"intervalSeconds":3600},"#,
+        r#""blastRadius":{"hardMaxEntities":100,"maxEntities":10,"#,
         r#""rolling":{"maxEntities":1000,"maxPercent":100,"windowSeconds":86400}},"#,
-        r#""environment":"Development","quarantine":"ScaleDown","quorum":{"approvals":2,"expiresAfterSeconds":86400,"#,
-        r#""overrideApprovals":3},"retention":{"defaultSeconds":60,"maximumSeconds":1000,"minimumSeconds":10},"#,
+        r#""breaker":{"sites":5,"windowSeconds":600},"copyVolumes":true,"environment":"Development","protectCrds":true,"#,
+        r#""quarantine":"ScaleDown","quorum":{"approvals":2,"expiresAfterSeconds":86400,"#,
+        r#""overrideApprovals":3},"recycleBin":{"changes":true,"keepSeconds":604800},"#,
+        r#""retention":{"defaultSeconds":60,"maximumSeconds":1000,"minimumSeconds":10},"#,
         r#""waves":{"first":1,"maxPercent":10,"pauseSeconds":60}}"#
     );
     let head_line = format!(
@@ -141,7 +144,7 @@ fn each_field_of_the_plan_is_covered() {
     let whole = json!(head);
     let mut fields = vec![];
     pointers(&whole, "", &mut fields);
-    assert_eq!(fields.len(), 38, "{fields:?}");
+    assert_eq!(fields.len(), 45, "{fields:?}");
     for field in fields {
         let mut changed = whole.clone();
         let value = changed.pointer_mut(&field).unwrap();

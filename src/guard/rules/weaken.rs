@@ -30,6 +30,13 @@ pub(super) fn weaken() -> GuardPolicy {
                 "authorizer.group('$GROUP').resource('deletionpolicies').name(variables.name)
                     .check('$VERB_WEAKEN').allowed()",
             ),
+            // The operator creates a missing policy from the chart's values or from the store, where a person has
+            // chosen its protections.
+            (
+                "isInstalled",
+                "request.userInfo.username == '$OPERATOR_USER' && variables.weaker.all(field, field.split('.')[0]
+                    in ['recycleBin', 'protectCrds', 'copyVolumes', 'backupOnChange', 'breaker'])",
+            ),
             (
                 "how",
                 "'This needs the RBAC verb $VERB_WEAKEN on deletionpolicies.$GROUP ' + \
@@ -63,9 +70,10 @@ pub(super) fn weaken() -> GuardPolicy {
             Check {
                 what: "CREATE of a DeletionPolicy `default` that is weaker than the built-in policy \
                      (Production with default values)",
-                who: "users with the RBAC verb `weaken` on it",
+                who: "users with the RBAC verb `weaken` on it, and the operator if only the recycle bin, CRD protection, \
+                     copies, backups on change or the circuit breaker are weaker",
                 allow: "request.operation != 'CREATE' || variables.name != '$DEFAULT_POLICY'
-                    || variables.weaker.size() == 0 || variables.mayWeaken",
+                    || variables.weaker.size() == 0 || variables.isInstalled || variables.mayWeaken",
                 message: "creating a default DeletionPolicy that is weaker than the built-in policy \
                      needs the RBAC verb weaken on it",
                 explain: "request.userInfo.username + ' cannot create DeletionPolicy $DEFAULT_POLICY, \

@@ -15,11 +15,13 @@ use kube::{Api, ResourceExt as _};
 
 use super::credentials::Variables;
 use crate::cli::permissions::require;
+use crate::cluster::client::error::is_not_found;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::disks::class::IS_DEFAULT;
 use crate::cluster::objects::disks::nodes::ReadyNodes;
+use crate::kinds::DeletionPolicy;
 use crate::kinds::format::{listed, quoted};
-use crate::kinds::names::OPERATOR_NAMESPACE;
+use crate::kinds::names::{DEFAULT_POLICY, OPERATOR_NAMESPACE};
 use crate::kubectl::session::{Session, with_advice, with_operation};
 
 pub const KEYS_SECRET: &str = "reprieve-keys";
@@ -150,6 +152,14 @@ pub async fn has_trial_store(session: &Session) -> Result<bool> {
 pub async fn has_deployment(session: &Session, name: &str) -> Result<bool> {
     let api = Api::<Deployment>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
     Ok(with_operation(api.get_opt(name).await, &format!("read the Deployment {name}"))?.is_some())
+}
+
+/// A policy outlives `helm uninstall`.
+pub async fn has_default_policy(session: &Session) -> Result<bool> {
+    match session.all::<DeletionPolicy>().get_metadata(DEFAULT_POLICY).await {
+        Err(error) if is_not_found(&error) => Ok(false),
+        read => with_operation(read, "read the DeletionPolicy default").map(|_| true),
+    }
 }
 
 pub async fn create_namespace(session: &Session) -> Result<()> {

@@ -136,8 +136,12 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
 
     let mut survey = Survey::default();
     let mut values = values(args, copies);
+    // Helm may reuse the values of an installation that had no keys.
+    if is_installed {
+        values["keys"] = json!({ "unencrypted": false });
+    }
     // An existing policy keeps its own retention.
-    if !is_installed {
+    if !is_installed && !cluster::has_default_policy(session).await? {
         values["policy"] = json!({ "spec": { "keepBackups": LONG_RETENTION } });
     }
     let mut new_settings = None;
@@ -199,7 +203,9 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     // The stored policy takes the place of the one in the values.
     let is_on = survey.policy.as_ref().map_or(copies.is_on, |it| it.spec.copy_volumes);
     match is_on && copies.has_movers {
-        true => eprintln!("Backups copy the files of every PVC that can have a CSI snapshot."),
+        true => {
+            eprintln!("Backups copy the files of every PVC. `check` shows what each class needs.")
+        }
         false => eprintln!(
             "warning: backups do not copy the files of PVCs. See docs/backups.md#volume-data"
         ),

@@ -465,7 +465,7 @@ mod tests {
         let health: Vec<Health> = found.iter().map(|finding| finding.health).collect();
         assert_eq!(
             health,
-            [Good, Bad, Bad, Bad, Unknown, Unknown, Unknown, Unknown, Bad, Unknown, Bad]
+            [Unknown, Bad, Bad, Bad, Unknown, Unknown, Unknown, Unknown, Bad, Unknown, Bad]
         );
         let binding = bindings().remove(0);
         for (index, fact) in [

@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
-use super::tiers::{Tier, Tiers};
+use super::tiers::{Candidate, Tier, Tiers};
 use crate::cluster::objects::disks::sets::ClaimSet;
 use crate::cluster::objects::exclusions;
 use crate::kinds::{
-    BackupPurpose, ChangedObjects, Command, PlanBackup, ReadVersions, Tenant, Time,
+    BackupPurpose, ChangedObjects, Command, KeepBackups, PlanBackup, ReadVersions, Tenant, Time,
 };
 use crate::store::archive::format::Identity;
 
@@ -251,11 +251,16 @@ impl CatalogueEntry {
         wanted.or_else(|| early.find(|it| it.safety == Some(Safety::Site)))
     }
 
-    /// Whether this can be a daily, weekly or monthly backup. One for a deletion has its own retention.
-    pub fn can_have_tiers(&self) -> bool {
-        self.safety.is_none()
-            && self.failed.is_empty()
-            && self.purpose != BackupPurpose::BeforeDeletion
+    /// Makes this a candidate for the daily, weekly and monthly backup. One for a deletion has its own retention.
+    pub fn assign_tiers(&mut self, policy: KeepBackups, is_sound: bool) {
+        let candidate = match (self.failed.is_empty(), is_sound) {
+            (false, _) => Candidate::Partial,
+            (true, false) => Candidate::Lossy,
+            (true, true) => Candidate::Sound,
+        };
+        if self.safety.is_none() && self.purpose != BackupPurpose::BeforeDeletion {
+            self.tiers = Tiers::assign(policy, self.time, candidate);
+        }
     }
 
     /// Whether this backup takes the place of another one in a tier. A Site with a new UID starts afresh,

@@ -61,6 +61,8 @@ pub struct Tiers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Candidate {
+    /// It lacks the data of a PVC or dump.
+    Partial,
     /// It lacks something that a held backup has.
     Lossy,
     Sound,
@@ -68,12 +70,11 @@ pub enum Candidate {
 
 impl Tiers {
     /// Returns the tiers of a backup from `time`.
-    pub fn assign(policy: KeepBackups, time: Time, is_sound: bool) -> Self {
+    pub fn assign(policy: KeepBackups, time: Time, candidate: Candidate) -> Self {
         let tiers = [Tier::Daily, Tier::Weekly, Tier::Monthly].into_iter();
         let keep_until: BTreeMap<_, _> =
             tiers.filter_map(|tier| Some((tier, tier.until(policy, time)?))).collect();
 
-        let candidate = if is_sound { Candidate::Sound } else { Candidate::Lossy };
         Self { candidate: (!keep_until.is_empty()).then_some(candidate), keep_until }
     }
 

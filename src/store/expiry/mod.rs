@@ -58,7 +58,7 @@ pub async fn observe(
 
 /// Returns the value of [`Owner::live_site`].
 pub fn live_site(site: &Site) -> (String, Option<i64>) {
-    (site.uid().unwrap_or_default(), site.spec.backup.as_ref().map(|backup| backup.keep_seconds))
+    (site.uid().unwrap_or_default(), site.spec.keep_seconds())
 }
 
 /// Finds the Site with the ID of these entries. Tries the last known name first, because a query by

@@ -6,7 +6,7 @@ use super::archives::{Needed, expired, kept_only_by_tiers, kept_until, reasons};
 use super::{Owner, Purges};
 use crate::kinds::{KeepBackups, Time};
 use crate::store::fixtures::catalogued;
-use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives, Tiers};
+use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -27,9 +27,7 @@ fn entry(uid: &str, time: Time) -> CatalogueEntry {
 
 fn add(store: &mut SiteArchives, policy: KeepBackups, mut entry: CatalogueEntry) {
     let entries = &mut store.listing.entries;
-    if entry.can_have_tiers() {
-        entry.tiers = Tiers::assign(policy, entry.time, true);
-    }
+    entry.assign_tiers(policy, true);
 
     let location = entry.location.clone();
     store.files.push(ArchiveFile { location, size: entry.bytes, modified: entry.time });
@@ -117,6 +115,18 @@ fn a_tier_keeps_the_last_backup_that_was_taken_while_it_was_on() {
 }
 
 #[test]
+fn a_partial_backup_has_a_tier_only_in_a_period_without_a_complete_one() {
+    let mut store = SiteArchives::default();
+    for (number, is_partial) in [(0, false), (1, true), (31, true), (32, true), (70, false)] {
+        let mut new = entry("u1", day(number));
+        new.failed.extend(is_partial.then(|| "acme/data".into()));
+        add(&mut store, POLICY, new);
+    }
+
+    assert_eq!(explain(&store, &Owner::default(), day(150))[..4], ["Monthly", "", "", "Monthly"]);
+}
+
+#[test]
 fn neither_a_lossy_nor_a_missing_backup_takes_a_tier_and_recorded_tiers_stay() {
     let mut store = SiteArchives::default();
     for number in [0, 1, 2, 3, 4, 40] {
@@ -125,7 +135,7 @@ fn neither_a_lossy_nor_a_missing_backup_takes_a_tier_and_recorded_tiers_stay() {
     let released =
         serde_json::json!({"filled": ["daily", "monthly"], "keepUntil": {"monthly": day(365)}});
     store.listing.entries[0].tiers = serde_json::from_value(released).unwrap();
-    store.listing.entries[3].tiers = Tiers::assign(POLICY, day(3), false);
+    store.listing.entries[3].assign_tiers(POLICY, false);
     store.files.remove(4);
 
     assert_eq!(explain(&store, &Owner::default(), day(99))[..4], ["Monthly", "", "Monthly", ""]);
