@@ -18,7 +18,7 @@ use reprieve::sandbox::{Options, Sandbox};
 use serde_json::{Value, json};
 
 mod common;
-use common::fleet::{back_up, create_sites, delete_fleet, name, until_ready};
+use common::fleet::{NO_BACKUPS, back_up, create_sites, delete_fleet, name, until_ready};
 use common::{STEP_TIMEOUT, in_parallel, post};
 
 /// Percentages of restored objects at which the estimate is sampled.
@@ -142,7 +142,7 @@ fn size(site: usize, sites: usize) -> usize {
 }
 
 async fn create_uneven_fleet(client: &Client, sites: usize) -> Result<usize> {
-    create_sites(client, sites, None).await?;
+    create_sites(client, sites, NO_BACKUPS).await?;
     let all: Vec<(String, Value)> =
         (0..sites).flat_map(|site| (0..size(site, sites)).map(move |n| object(site, n))).collect();
     let number = all.len();

@@ -15,7 +15,7 @@ use reprieve::sandbox::{Options, Sandbox};
 use reprieve::store::layout::{self, Stamp};
 use reprieve::store::{CatalogueEntry, Store};
 
-use common::fleet::{back_up, create_fleet, restore_all, until_ready};
+use common::fleet::{NO_BACKUPS, back_up, create_fleet, restore_all, until_ready};
 use common::median;
 
 /// Small Sites restore quickly, so the catalogue has its largest share.
@@ -49,7 +49,7 @@ async fn main() -> Result<()> {
 
     let sandbox = cluster(&args).await?;
     let client = sandbox.admin();
-    create_fleet(&client, args.sites, OBJECTS, None).await?;
+    create_fleet(&client, args.sites, OBJECTS, NO_BACKUPS).await?;
     let operator = sandbox.start_operator(&[]).await?;
     until_ready(&client, args.sites).await?;
     back_up(&client, args.sites).await?;

@@ -29,7 +29,7 @@ use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
 mod common;
-use common::fleet::{OBJECTS, back_up, create_fleet, delete_fleet, name, until_ready};
+use common::fleet::{NO_BACKUPS, OBJECTS, back_up, create_fleet, delete_fleet, name, until_ready};
 use common::unrelated_client::UnrelatedClient;
 use common::{MAX_IN_FLIGHT, REPRIEVE, STEP_TIMEOUT, STOP_TIMEOUT, median, post};
 
@@ -155,7 +155,7 @@ async fn measure(sites: usize, binary: &Path, args: &Args) -> Result<Measured> {
     let unrelated = UnrelatedClient::start(&sandbox, "beside-the-loop").await?;
     // The baseline runs on the emptier cluster, so the comparison does not favour the operator.
     let (start_time, cpu) = (Instant::now(), Cpu::snapshot(&sandbox));
-    create_fleet(&client, sites, OBJECTS, None).await?;
+    create_fleet(&client, sites, OBJECTS, NO_BACKUPS).await?;
     let baseline = start_time.elapsed().as_secs_f64();
     println!(
         "baseline, {MAX_IN_FLIGHT} in flight: {baseline:.1} s; {}",

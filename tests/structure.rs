@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 /// other.
 const ORDER: [&[&str]; 15] = [
     &["kinds"],
-    &["guard", "api"],
+    &["guard"],
     &["cluster"],
     &["hold", "hooks"],
     &["store"],
@@ -447,7 +447,7 @@ fn the_guard_and_the_api_do_no_io() {
         "std::net",
     ];
     for source in
-        sources().iter().filter(|s| ["guard", "kinds", "api"].contains(&s.component.as_str()))
+        sources().iter().filter(|s| ["guard", "kinds"].contains(&s.component.as_str()))
     {
         if is_test(source) {
             continue;

@@ -16,6 +16,8 @@ use super::{Count, REPRIEVE, STEP_TIMEOUT, get, in_parallel, patch, post, status
 
 /// Objects per Site, not counting its namespace.
 pub const OBJECTS: usize = 20;
+/// The schedule of a Site that gets no automatic backup, which would distort the counts and the times.
+pub const NO_BACKUPS: Option<&str> = Some("none");
 
 pub fn name(site: usize) -> String {
     format!("site{site}")
@@ -29,8 +31,9 @@ pub async fn create_sites(client: &Client, sites: usize, schedule: Option<&str>)
             "spec": {"id": format!("site-{site}"), "tenant": {"name": format!("Tenant {site}")},
                      "priority": (site * 7919) % 1000},
         });
+        let suspend = schedule == NO_BACKUPS;
         if let Some(schedule) = schedule {
-            entity["spec"]["backup"] = json!({ "schedule": schedule });
+            entity["spec"]["backup"] = json!({ "schedule": schedule, "suspend": suspend });
         }
         let adopt = json!({ "reprieve.dev/adopt": name(site) });
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace",

@@ -52,6 +52,9 @@ impl Fleet {
             None => format!("--set-json={}", values_of_init()),
         };
         sandbox.install_chart(&[&values, &format!("--set=data.enabled=true{more}")]).await?;
+        // Each restore begins with the loss of all workloads and their disks.
+        let off = json!({"spec": {"breaker": {"mode": "Off"}, "recycleBin": {"keepSeconds": 0}}});
+        patch(&sandbox.admin(), format!("{REPRIEVE}/deletionpolicies/default"), off).await?;
 
         let ended_backups = Count::start(&sandbox.admin(), Backup::has_ended);
         let fleet = Self {
@@ -61,7 +64,10 @@ impl Fleet {
             profiles: args.cpu.clone(),
         };
         for site in &fleet.namespaces {
-            let spec = json!({"id": site, "tenant": {"name": site}, "data": {"store": true}});
+            let spec = json!({
+                "id": site, "tenant": {"name": site}, "data": {"store": true},
+                "backup": {"schedule": "none", "suspend": true},
+            });
             fleet.create("Site", site, spec).await?;
             let path = format!("{REPRIEVE}/sites/{site}");
             status_when(&fleet.sandbox.admin(), &path, |it| it["state"] == "Active").await?;

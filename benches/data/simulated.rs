@@ -105,7 +105,7 @@ async fn provision(client: Client) -> Result<()> {
 async fn back_up(args: &Args, operator: &Path, target: &Path) -> Result<()> {
     let sandbox = cluster(operator, 1, "Immediate").await?;
     let client = sandbox.admin();
-    fleet::create_sites(&client, args.tenants, None).await?;
+    fleet::create_sites(&client, args.tenants, fleet::NO_BACKUPS).await?;
 
     let spec = json!({"storageClassName": "cloud", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "30Gi"}}});
     in_parallel((0..args.tenants).map(|site| {

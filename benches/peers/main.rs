@@ -27,7 +27,8 @@ use serde_json::json;
 
 use common::STOP_TIMEOUT;
 use common::fleet::{
-    OBJECTS, UNCACHED_AFTER_DELETION, back_up, create_fleet, delete_fleet, restore_all, until_ready,
+    NO_BACKUPS, OBJECTS, UNCACHED_AFTER_DELETION, back_up, create_fleet, delete_fleet, restore_all,
+    until_ready,
 };
 use compare::Objects;
 use s3::S3;
@@ -77,7 +78,7 @@ async fn main() -> Result<()> {
     sandbox.install().await?;
     velero.install(&sandbox, &s3).await?;
     let client = sandbox.admin();
-    create_fleet(&client, sites, OBJECTS, None).await?;
+    create_fleet(&client, sites, OBJECTS, NO_BACKUPS).await?;
     let first = operator(&sandbox, &s3)?;
     until_ready(&client, sites).await?;
     let before = Objects::collect(&client).await?;

@@ -15,8 +15,10 @@ mod changes;
 #[path = "../common/mod.rs"]
 mod common;
 mod timeline;
-use common::fleet::{back_up, create_fleet, create_secret, name, until_ready, until_settled};
-use common::{REPRIEVE, get, in_parallel, median, post, status_when};
+use common::fleet::{
+    NO_BACKUPS, back_up, create_fleet, create_secret, name, until_ready, until_settled,
+};
+use common::{REPRIEVE, get, in_parallel, median, patch, post, status_when};
 
 /// The API prefix and the name of each kind that the script deletes.
 const DELETED: [(&str, &str); 3] =
@@ -75,7 +77,10 @@ async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, 
     let sandbox = Sandbox::start(Options::new(binary)).await?;
     sandbox.install().await?;
     sandbox.keep_backups_for_a_year().await?;
-    create_fleet(&sandbox.admin(), sites, objects, None).await?;
+    // The scripts must reach every Site, unless a benchmark asks for the freeze.
+    let alert = json!({"spec": {"breaker": {"mode": "Alert"}}});
+    patch(&sandbox.admin(), format!("{REPRIEVE}/deletionpolicies/default"), alert).await?;
+    create_fleet(&sandbox.admin(), sites, objects, NO_BACKUPS).await?;
     until_settled(&sandbox.admin(), sites).await?;
     let operator = sandbox.start_operator(&[]).await?;
     until_ready(&sandbox.admin(), sites).await?;

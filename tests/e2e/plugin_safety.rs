@@ -245,7 +245,8 @@ async fn a_plugin_of_another_version_only_diagnoses_and_cancels() {
         "label lease reprieve -n reprieve-system --overwrite app.kubernetes.io/version=0.1.0";
     admin.kubectl(label).expect_ok();
     let plugin = crate::plugin::PluginUser(sandbox.admin_kubeconfig());
-    let objects = || admin.kubectl("get dreq,restores,drills,sites -o name").expect_ok().to_owned();
+    let objects =
+        || admin.kubectl("get dreq,restores,restoredrills,sites -o name").expect_ok().to_owned();
     let before = objects();
 
     for line in ["plan site site-1", "timeline", "inspect site-1", "adopt -l tenant --yes"] {

@@ -9,9 +9,6 @@ use crate::support::checks::elements;
 async fn a_crd_with_objects_in_a_site_is_deleted_only_on_purpose() {
     let Some(office) = Office::start().await else { return };
     let admin = &office.admin;
-    admin
-        .kubectl(r#"patch dpol default --type=merge -p {"spec":{"protectCrds":false}}"#)
-        .expect_ok();
     office.site("acme", 1, false);
     admin.wait_until("site acme", "its count", |it| it["status"]["inventory"].is_object());
     for (kind, plural, namespace) in [("Key", "keys", "acme"), ("Toy", "toys", "default")] {

@@ -197,6 +197,10 @@ async fn creation_backup_and_deletion_survive_a_crash_after_every_write() {
     }
     let backups: Api<Backup> = Api::all(cluster.admin.clone());
     let backups = backups.list(&ListParams::default()).await.expect("list the Backups").items;
+    let (automatic, backups): (Vec<Backup>, Vec<Backup>) =
+        backups.into_iter().partition(|it| json!(it)["spec"]["purpose"] == "Scheduled");
+    let sites = BTreeSet::from_iter(automatic.iter().map(|it| &it.spec.site_ref.name));
+    assert_eq!(sites.len(), automatic.len(), "a Site has two first backups: {automatic:#?}");
     assert_eq!(
         backups.len(),
         1 + WAVES.len(),

@@ -7,6 +7,7 @@ mod released_cluster;
 mod released_store;
 mod upgrade;
 mod upgraded_accident;
+mod upgraded_chart;
 mod upgraded_deletions;
 mod versions;
 
@@ -254,6 +255,10 @@ struct Pod {
 
 impl Pod {
     fn start(sandbox: &Sandbox) -> Self {
+        Self::start_program(sandbox, Path::new(REPRIEVE))
+    }
+
+    fn start_program(sandbox: &Sandbox, program: &Path) -> Self {
         let admin = User::admin(sandbox);
         let pods = "pods -n reprieve-system -l app.kubernetes.io/name=reprieve";
         let pods = admin.wait_until(pods, "two running Pods", |pods| {
@@ -286,7 +291,7 @@ impl Pod {
 
         let port = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr();
         let listen = port.expect("an address").to_string();
-        let mut command = sandbox.command(REPRIEVE, &kubeconfig);
+        let mut command = sandbox.command(program, &kubeconfig);
         command.args(container["args"].as_array().expect("arguments").iter().map(text));
         for from in container["envFrom"].as_array().expect("sources") {
             let Some(name) = from["configMapRef"]["name"].as_str() else { continue };
@@ -474,6 +479,11 @@ fn as_documented(sandbox: &Sandbox) {
     );
     User::admin(sandbox)
         .kubectl(&format!("create secret generic reprieve-keys -n reprieve-system {files}"))
+        .expect_ok();
+    // The documented values are for a cluster without a policy, and must agree with this one.
+    let tiers = r#"{"spec":{"keepBackups":{"days":7,"weeks":4,"months":12}}}"#;
+    User::admin(sandbox)
+        .kubectl(&format!("patch dpol default --type=merge -p {tiers}"))
         .expect_ok();
     let shell = doc_commands::Shell::new(dir.path(), &programs, &environment);
     let mut blocks = doc_commands::commands("docs/install.md");

@@ -23,11 +23,11 @@ use crate::tools::{cargo, prerequisites, run_checked};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The commit of 0.7.0.
-const RELEASE: &str = "b3a60db9";
+pub(super) const RELEASE: &str = "b3a60db9";
 
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
-fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
+pub(super) fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
     let mut git = Command::new("git");
     git.args(["cat-file", "-e", commit]).current_dir(ROOT);
     prerequisites::command(&format!("the commit {commit}"), &mut git)?;

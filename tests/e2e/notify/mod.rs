@@ -160,7 +160,9 @@ async fn notifies_all_audiences_from_request_to_restore() {
         {"email": "ann@acme.example", "name": "Ann", "timeZone": "Europe/Berlin"},
         {"email": "ops@acme.example", "language": "German"}, hooks.url("/acme"), "nowhere",
     ]);
-    admin.create(&site("acme", contacts)).expect_ok();
+    let mut acme = site("acme", contacts);
+    acme["spec"]["backup"] = json!({"schedule": "none"});
+    admin.create(&acme).expect_ok();
     let live = admin.wait_until("site acme", "the ContactsValid condition", |live| {
         condition(live, "ContactsValid") != "absent"
     });

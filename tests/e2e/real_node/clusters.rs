@@ -94,6 +94,8 @@ async fn a_lost_disk_never_beats_a_copy() {
         (tempfile::tempdir().expect("a directory"), [WITH_DATA, QUICK_TAKEOVER].concat());
     let Some(old) = Stage::start(Some(storage.path()), &values).await else { return };
     old.create_class("kept", json!({"reclaimPolicy": "Retain"}));
+    // Six Sites lose their Deployment on purpose.
+    old.patch("dpol/default", r#"{"spec":{"breaker":{"mode":"Alert"}}}"#);
 
     let sites = ["intact", "lost", "emptied", "binned", "binned-lost", "binned-plain"];
     let volumes = sites.map(|site| {

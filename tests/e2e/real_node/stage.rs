@@ -137,6 +137,11 @@ impl Stage {
         self.patch(&format!("site/{name}"), &json!({"spec": spec}).to_string());
     }
 
+    /// For a test that needs a Site to have only the backups that it takes itself.
+    pub fn suspend_backups(&self, site: &str) {
+        self.patch_site(site, &json!({"backup": {"schedule": "none", "suspend": true}}));
+    }
+
     pub fn patch(&self, object: &str, patch: &str) {
         self.admin.run(&["patch", object, "--type=merge", "-p", patch], "").expect_ok();
     }

@@ -222,6 +222,7 @@ async fn reports_missing_backups_and_incomplete_restores() {
     );
     fixture.until("site overdue", "BackupCurrent", "True");
     fixture.site("renamed", 1);
+    fixture.patch("site", "renamed", &json!({"spec": {"backup": {"schedule": "none"}}}));
     fixture.until("site renamed", "BackupCurrent", "False NoSchedule");
     fixture.wait_for_metric(r#"reprieve_sites_without_current_backup{reason="NoSchedule"} 1"#);
     fixture.restorer.expect_run(&["doctor"], 3, &["schedule: renamed"]);

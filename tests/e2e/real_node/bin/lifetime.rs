@@ -64,7 +64,7 @@ async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
     };
     eventually("a longer window", || edit(r#"{"keepSeconds":7200}"#).ok);
     for smaller in [
-        "null",
+        r#"{"keepSeconds":0}"#,
         r#"{"keepSeconds":60}"#,
         r#"{"excludeStorageClasses":["standard"]}"#,
         r#"{"changes":false}"#,

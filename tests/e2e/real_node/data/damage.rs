@@ -63,6 +63,7 @@ async fn a_partial_backup_is_usable_and_a_wipe_holds_the_last_good_one() {
     let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &store_only());
+    stage.patch_site("acme", &json!({"data": {"withoutSnapshot": "Fail"}}));
     create_static_volume(&stage, "acme", "disk");
     create_files(&stage, "acme", "", "static");
     admin.create(&claim("acme", "healthy", "standard")).expect_ok();

@@ -47,6 +47,7 @@ async fn a_fleet_in_three_zones_outlasts_slow_snapshots_a_restart_and_a_refused_
             threads.spawn(move || {
                 for site in group {
                     stage.create_site(site, &store_only());
+                    stage.suspend_backups(site);
                     create_files(stage, site, class, site);
                     // With `fsGroup`, the next start of the Pod would add that permission.
                     in_files(
@@ -88,6 +89,7 @@ async fn a_fleet_in_three_zones_outlasts_slow_snapshots_a_restart_and_a_refused_
     eventually("one base for each volume", || stage.stored("snapshots").len() == all.len());
 
     step("all disks are lost, and the files come back");
+    stage.patch("dpol/default", r#"{"spec":{"breaker":{"mode":"Alert"}}}"#);
     stage.lose_namespaces(&sites);
     eventually("the deletion of the disks", || stage.stored("volumes").len() == 1);
     let ids = Vec::from_iter(sites.iter().map(|site| format!("site-{site}")));

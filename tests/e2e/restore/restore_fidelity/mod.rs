@@ -258,6 +258,9 @@ async fn restored_objects_match_the_originals() {
     step(&format!("set up {} Sites, one per row", rows.len()));
     back_up(&stage, &sites, 1);
     step("backed up");
+    // The circuit breaker would freeze deletions in the fifth Site.
+    let alert = r#"patch dpol default --type=merge -p {"spec":{"breaker":{"mode":"Alert"}}}"#;
+    stage.admin.kubectl(alert).expect_ok();
     delete_namespaces(&stage, &sites);
     let restored = restore(&stage, "back", spec_for_sites(&sites));
     step("deleted and restored");

@@ -67,7 +67,8 @@ impl<'a> Site<'a> {
         stage.create_class(&name, class);
         let mut policy = stage.admin.get("deletionpolicy default");
         policy["metadata"] = json!({"name": name});
-        policy["spec"]["recycleBin"] = if setup.bin { json!({}) } else { Value::Null };
+        policy["spec"]["recycleBin"] =
+            if setup.bin { json!({}) } else { json!({"keepSeconds": 0}) };
         stage.admin.create(&policy).expect_ok();
         stage.create_site(&name, &json!({"data": {"snapshots": setup.snapshots, "store": true}, "policyRef": {"name": name}}));
         for pvc in CLAIMS {
