@@ -446,9 +446,7 @@ fn the_guard_and_the_api_do_no_io() {
         "std::fs",
         "std::net",
     ];
-    for source in
-        sources().iter().filter(|s| ["guard", "kinds"].contains(&s.component.as_str()))
-    {
+    for source in sources().iter().filter(|s| ["guard", "kinds"].contains(&s.component.as_str())) {
         if is_test(source) {
             continue;
         }

@@ -66,7 +66,7 @@ async fn upgrades(has_run_init: bool, refusal: &str, step: &str) -> Option<Value
     for site in ["lean", "acme"] {
         admin.with_input("create -f -", &volume_and_claim(site).to_string()).expect_ok();
     }
-    back_up(&admin, "acme", "old");
+    back_up(&admin, "old", "acme");
     let backup = admin.get("bkp old");
 
     let upgrade = format!("upgrade {RELEASE} {CHART} --reset-then-reuse-values");
@@ -77,7 +77,7 @@ async fn upgrades(has_run_init: bool, refusal: &str, step: &str) -> Option<Value
     let reclaims = |volume: &Value| volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain";
     admin.wait_until("pv disk-acme", "the recycle bin", reclaims);
     admin.wait_until("site acme", "a schedule", |it| it["status"]["nextBackupTime"].is_string());
-    back_up(&admin, "acme", "new");
+    back_up(&admin, "new", "acme");
     assert!(!reclaims(&admin.get("pv disk-lean")));
     let lean = admin.get("dpol lean")["spec"].take();
     assert!(lean["copyVolumes"] == false && lean["recycleBin"]["keepSeconds"] == 0, "{lean}");
