@@ -207,7 +207,9 @@ impl Controller {
         ];
         for (type_, abnormal, condition) in all {
             let Some((value, reason, message)) = condition else {
-                status.conditions.unset(type_);
+                if type_ == ConditionType::Tripped || !self.switch.is_untested() {
+                    status.conditions.unset(type_);
+                }
                 continue;
             };
             let is_new = status.conditions.get(type_).is_none_or(|it| it.reason != reason.as_str());

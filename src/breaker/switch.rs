@@ -22,16 +22,23 @@ pub struct Switch {
     written: Option<Value>,
     write_due: Instant,
     probe_due: Instant,
+    may_freeze: bool,
     /// The condition `FreezeWorks`.
     pub works: Option<(ConditionStatus, Reason, String)>,
 }
 
 impl Switch {
+    /// Whether a freeze is possible, and this process has not tested it yet. The last result then stays in the status.
+    pub fn is_untested(&self) -> bool {
+        self.may_freeze && self.works.is_none()
+    }
+
     pub fn new(exists: bool) -> Self {
         Self {
             written: exists.then_some(Value::Null),
             write_due: Instant::now(),
             probe_due: Instant::now(),
+            may_freeze: false,
             works: None,
         }
     }
@@ -44,6 +51,7 @@ impl Switch {
         settings: Option<&Breaker>,
     ) -> Result<()> {
         let may_freeze = state.is_frozen() || settings.is_some_and(Breaker::freezes);
+        self.may_freeze = may_freeze;
         let is_due = Instant::now() >= self.write_due && may_freeze;
         let role = role(state, settings, may_freeze);
         if self.written.as_ref().map_or(settings.is_some(), |last| *last != role || is_due) {

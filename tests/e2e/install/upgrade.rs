@@ -171,7 +171,10 @@ async fn upgrade(sandbox: &Sandbox) -> Pod {
         print.arg("--before-1-36");
     }
     let manifests = run_checked(&mut print);
-    User::admin(sandbox).apply(&manifests).expect_ok();
+    let admin = User::admin(sandbox);
+    admin.apply(&manifests).expect_ok();
+    let unencrypted = r#"{"data":{"REPRIEVE_ALLOW_UNENCRYPTED":"true"}}"#;
+    admin.kubectl(&format!("patch configmap reprieve -n reprieve-system -p {unencrypted}")).expect_ok();
     let operator = Pod::start(sandbox);
     sandbox.wait_for_admission().await.expect("the guard is enforced");
     operator
