@@ -174,7 +174,9 @@ async fn upgrade(sandbox: &Sandbox) -> Pod {
     let admin = User::admin(sandbox);
     admin.apply(&manifests).expect_ok();
     let unencrypted = r#"{"data":{"REPRIEVE_ALLOW_UNENCRYPTED":"true"}}"#;
-    admin.kubectl(&format!("patch configmap reprieve -n reprieve-system -p {unencrypted}")).expect_ok();
+    admin
+        .kubectl(&format!("patch configmap reprieve -n reprieve-system -p {unencrypted}"))
+        .expect_ok();
     let operator = Pod::start(sandbox);
     sandbox.wait_for_admission().await.expect("the guard is enforced");
     operator

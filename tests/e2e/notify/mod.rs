@@ -396,8 +396,10 @@ fn check_failing_receivers(admin: &User, mail: &Mail, hooks: &Hooks) {
                 .into_iter()
                 .find(|cause| it["message"].as_str().is_some_and(|it| it.contains(cause)))
         };
-        // The busy recipient has recovered, so it has no entry.
-        std::collections::BTreeSet::from_iter(unreachable.iter().map(cause_of))
+        // The busy recipient has recovered, so it has no entry. The server has no TLS for the others.
+        let is_plain =
+            |it: &&Value| it["recipient"].as_str().is_some_and(|it| it.starts_with("http:"));
+        std::collections::BTreeSet::from_iter(unreachable.iter().filter(is_plain).map(cause_of))
             == causes.map(Some).into()
     });
     assert!(hooks.at("/elsewhere").is_empty(), "a redirect was followed");
