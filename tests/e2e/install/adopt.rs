@@ -61,7 +61,7 @@ pub fn existing_namespaces(sandbox: &Sandbox, admin: &User) {
     expect(adopt(sandbox, &format!("{BY_TENANT} --as=nobody --yes")), 1, &["forbidden", "nobody"]);
     let (_, unscheduled) = adopt(sandbox, &format!("{BY_TENANT} --schedule=none -o yaml"));
     assert!(
-        unscheduled.contains("kind: Site") && !unscheduled.contains("schedule:"),
+        unscheduled.contains("kind: Site") && unscheduled.contains("schedule: none"),
         "{unscheduled}"
     );
     admin.kubectl("get site globex").expect_error(&["NotFound"]);

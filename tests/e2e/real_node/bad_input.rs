@@ -53,7 +53,6 @@ async fn backups_report_each_problem_and_leak_nothing() {
         stage.create_site(site, &json!({"data": null}));
     }
     for site in ["acme", "bolt", "cork"] {
-        stage.suspend_backups(site);
         create_files(&stage, site, "standard", site);
     }
 

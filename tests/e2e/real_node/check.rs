@@ -67,7 +67,6 @@ async fn check_proves_every_configured_source_and_leaves_nothing() {
     stage.patch("dpol/default", r#"{"spec":{"breaker":{"mode":"Freeze","sites":1}}}"#);
     stage.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     stage.create_site("acme", &json!({"data": {"snapshots": true, "store": true}}));
-    stage.suspend_backups("acme");
     let spec = "{storageClassName: kept, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
     let claim = format!(
         "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: data, namespace: acme}}, spec: {spec}}}"

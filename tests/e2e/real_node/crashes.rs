@@ -118,7 +118,6 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
     let operator = start().await;
     stage.create_site("acme", &json!({"data": {"snapshots": true, "snapshotTimeoutSeconds": 600}}));
     stage.create_site("bolt", &json!({"data": {"snapshots": true, "snapshotTimeoutSeconds": 10}}));
-    stage.suspend_backups("bolt");
     create_files(&stage, "acme", "standard", "first");
     create_files(&stage, "bolt", "standard", "other");
     drop(operator);

@@ -98,7 +98,7 @@ fn with_kubectl(stage: &Stage) {
 
 fn add_site(stage: &Stage, name: &str, policy: Option<&str>) {
     let policy = policy.map(|name| json!({"name": name}));
-    stage.create_site(name, &json!({"data": null, "policyRef": policy}));
+    stage.create_site(name, &json!({"data": null, "backup": null, "policyRef": policy}));
     let secret = format!("create secret generic db -n {name} --from-literal=password={PASSWORD}");
     stage.admin.kubectl(&secret).expect_ok();
 }

@@ -102,9 +102,13 @@ impl Stage {
         Some(stage)
     }
 
-    /// Creates a Site that takes snapshots, with these fields added to its spec.
+    /// Creates a Site that takes snapshots, with these fields added to its spec. It has only the backups that its test
+    /// takes, so that the test can count snapshots and movers.
     pub fn create_site(&self, name: &str, more: &Value) {
-        let mut spec = json!({ "id": format!("site-{name}"), "tenant": {"name": name}, "data": {"snapshots": true} });
+        let mut spec = json!({
+            "id": format!("site-{name}"), "tenant": {"name": name}, "data": {"snapshots": true},
+            "backup": {"schedule": "none", "suspend": true},
+        });
         spec.as_object_mut()
             .expect("an object")
             .extend(more.as_object().cloned().unwrap_or_default());
@@ -135,11 +139,6 @@ impl Stage {
     /// Applies a merge patch to the spec of a Site.
     pub fn patch_site(&self, name: &str, spec: &Value) {
         self.patch(&format!("site/{name}"), &json!({"spec": spec}).to_string());
-    }
-
-    /// For a test that needs a Site to have only the backups that it takes itself.
-    pub fn suspend_backups(&self, site: &str) {
-        self.patch_site(site, &json!({"backup": {"schedule": "none", "suspend": true}}));
     }
 
     pub fn patch(&self, object: &str, patch: &str) {

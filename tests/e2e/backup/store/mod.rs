@@ -467,7 +467,7 @@ fn reports_a_full_disk() {
     }
 
     let script = "cat /dev/zero > \"$1/ballast\" 2>/dev/null || true
-        exec \"$2\" run --log-format text --store-url \"file://$1\" --kubeconfig \"$3\" --listen 127.0.0.1:0";
+        exec \"$2\" run --allow-unencrypted --log-format text --store-url \"file://$1\" --kubeconfig \"$3\" --listen 127.0.0.1:0";
     let output = with_disk(script).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");

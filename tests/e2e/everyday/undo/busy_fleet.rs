@@ -102,6 +102,8 @@ async fn the_printed_command_reverses_the_accident_and_nothing_else() {
     // The environment is immutable, and matters only for DeletionRequests.
     let policy = POLICY.replace("environment: Production", "environment: Development");
     office.admin.with_input("apply --server-side --force-conflicts -f -", &policy).expect_ok();
+    // A freeze would keep the script from most of its damage.
+    office.set_breaker(r#"{"mode":"Alert"}"#);
     in_parallel(&office, |tenant @ Tenant(_, site)| {
         let patch = r#"{"spec":{"backup":{"schedule":"@yearly"}}}"#;
         tenant.kubectl(&format!("patch site {site} --type=merge -p {patch}"));

@@ -33,7 +33,6 @@ fn upgrade(stage: &Stage, values: &str) {
 async fn one_undo_brings_back_the_password_that_an_upgrade_has_replaced() {
     let Some(stage) = Stage::start(None, &[]).await else { return };
     stage.create_site("acme", &json!({}));
-    stage.suspend_backups("acme");
     upgrade(&stage, "generate=true");
     let database = Database { stage: &stage, site: "acme" };
     database.wait_until_up();

@@ -19,7 +19,6 @@ async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime
     let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let (operator, sites) = (start().await, ["acme", "bolt"]);
     sites.iter().for_each(|site| stage.create_site(site, &json!({})));
-    sites.iter().for_each(|site| stage.suspend_backups(site));
     create_files(&stage, "acme", "standard", "acme");
     let spec = json!({"id": "app-1", "product": "files", "manifests": [claim("bolt", "files", "standard")]});
     stage.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "App", "metadata": {"name": "shop", "namespace": "bolt"}, "spec": spec})).expect_ok();

@@ -26,7 +26,6 @@ async fn a_retained_volume_returns_without_a_backup_and_the_last_one_wins() {
         |line: &str, code, fragments: &[&str]| stage.restorer.expect_line(line, code, fragments);
     for site in ["acme", "bolt"] {
         stage.create_site(site, &json!({}));
-        stage.suspend_backups(site);
         create_files(&stage, site, "standard", site);
     }
     stage.admin.kubectl("label pvc files -n acme team=blue").expect_ok();

@@ -10,7 +10,6 @@ async fn every_acknowledged_row_is_there_after_an_undo() {
     let kubectl = |line: &str| _ = stage.admin.kubectl(line).expect_ok();
     stage.set_bin(3600);
     let all = Database::create(&stage, ["acme", "bolt"]);
-    all.iter().for_each(|database| stage.suspend_backups(database.site));
     kubectl("create secret generic payment -n acme --from-literal=key=abc");
     let disks = all.each_ref().map(Database::volume);
     let undo = format!("undo --yes --since={}", chrono::Utc::now().format("%FT%TZ"));

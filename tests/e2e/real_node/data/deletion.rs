@@ -43,7 +43,6 @@ async fn no_tenant_is_purged_before_its_data_is_in_the_store() {
     let [acme] = Database::create(&stage, ["acme"]);
     for site in ["bolt", "cork"] {
         stage.create_site(site, &json!({"data": null}));
-        stage.suspend_backups(site);
         create_files(&stage, site, "standard", site);
     }
     stage.patch_site("acme", &json!({"data": null}));

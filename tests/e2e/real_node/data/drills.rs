@@ -81,7 +81,6 @@ async fn a_dump_is_stored_and_is_loaded_only_on_request() {
     let step = steps();
     let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let [external] = Database::create(&stage, ["rds"]);
-    stage.suspend_backups("rds");
     stage.create_site("acme", &json!({"data": null}));
     let secret = "create secret generic database -n acme --from-literal=PGHOST=db.rds";
     stage.admin.kubectl(secret).expect_ok();

@@ -47,7 +47,6 @@ async fn a_fleet_in_three_zones_outlasts_slow_snapshots_a_restart_and_a_refused_
             threads.spawn(move || {
                 for site in group {
                     stage.create_site(site, &store_only());
-                    stage.suspend_backups(site);
                     create_files(stage, site, class, site);
                     // With `fsGroup`, the next start of the Pod would add that permission.
                     in_files(
