@@ -467,10 +467,10 @@ mod tests {
             health,
             [Unknown, Bad, Bad, Bad, Unknown, Unknown, Unknown, Unknown, Bad, Unknown, Bad]
         );
+        assert!(found[0].remedy.as_ref().unwrap().contains(env!("CARGO_PKG_VERSION")));
         let binding = bindings().remove(0);
         for (index, fact) in [
             (0, "0.0.9"),
-            (0, env!("CARGO_PKG_VERSION")),
             (1, binding.as_str()),
             (2, "acme"),
             (2, "store unavailable"),
