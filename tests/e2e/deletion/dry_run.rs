@@ -80,7 +80,7 @@ async fn dry_run_reports_the_plan_and_refusals() {
         admin.set_up(&sample(APP, site, n + 1));
     }
     admin
-        .kubectl(r#"patch site bolt --type=merge -p {"spec":{"backup":{"suspend":true}}}"#)
+        .kubectl(r#"patch site bolt --type=merge -p {"spec":{"backup":{"schedule":"none","suspend":true}}}"#)
         .expect_ok();
     admin.kubectl("wait --for=condition=Ready app shop -n acme").expect_ok();
     admin.wait_until("site acme", "the inventory", |site| {
