@@ -82,10 +82,13 @@ async fn by_default_releases_pass_and_a_script_stops_at_five_sites() {
     office.wait_for_breaker("Tripped", "Armed");
 
     let undo = super::undo_from_now();
-    sites[..5].iter().for_each(|site| office.script(site));
-    office.wait_for_breaker("Tripped", "Frozen");
     let delete =
         |flags: &str| office.admin.kubectl(&format!("delete sts,secret,pvc --all {flags}"));
+    sites[..4].iter().for_each(|site| office.script(site));
+    // The fifth Site's first deletion starts the freeze, which may refuse its others.
+    delete("-n echo");
+    assert!(!office.has("sts db -n echo"));
+    office.wait_for_breaker("Tripped", "Frozen");
     office
         .admin
         .wait_until("dpol default", "a refusal", |_| !delete("-n fern --dry-run=server").ok);
