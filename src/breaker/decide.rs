@@ -10,11 +10,14 @@ use crate::kinds::{Breaker, BreakerMode, ConditionStatus, DeletionPolicy, Reason
 const MAX_NAMED: usize = 5;
 /// A script deletes other objects before the first one that counts.
 const MARGIN_SECONDS: i64 = 60;
+/// A rollout that replaces an object has created it again within this time.
+const REPLACEMENT_SECONDS: i64 = 5;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Hit {
-    /// The time of the deletion in the journal.
+    /// The time of the first deletion in the journal.
     pub deleted: Time,
+    pub last_deleted: Time,
     /// When its check has ended. The window counts from here, so that slow checks cannot prevent a trip.
     pub counted: Time,
 }
@@ -37,15 +40,31 @@ pub fn settings(policy: Option<&DeletionPolicy>, guard: Mode) -> Option<Breaker>
 }
 
 impl Counter {
-    /// Whether a hit in one more Site trips the breaker.
+    /// Whether a hit in one more Site is enough.
     pub fn is_one_short(&self, settings: &Breaker) -> bool {
-        self.state.trip.is_none() && self.hits.len() as i64 + 1 >= settings.sites
+        self.state.trip.is_none() && self.hits.len() as i64 + 1 == settings.sites
     }
 
-    /// After a trip, a second hit in a Site extends the period to undo.
-    pub fn counts(&self, site: &str) -> bool {
-        self.state.paused_until.is_none()
-            && (self.state.trip.is_some() || !self.hits.contains_key(site))
+    /// Whether enough Sites are hit, but a rollout may still replace what they have lost. Deletions stop meanwhile.
+    pub fn is_in_doubt(&self, settings: Option<&Breaker>) -> bool {
+        self.state.trip.is_none() && settings.is_some_and(|it| self.hits.len() as i64 >= it.sites)
+    }
+
+    /// Once enough Sites are hit, a second hit in a Site extends the period to undo.
+    pub fn counts(&self, site: &str, settings: Option<&Breaker>) -> bool {
+        let extends = self.state.trip.is_some() || self.is_in_doubt(settings);
+        settings.is_some()
+            && self.state.paused_until.is_none()
+            && (extends || !self.hits.contains_key(site))
+    }
+
+    pub fn add(&mut self, site: String, deleted: Time, now: Time) {
+        let first = Hit { deleted, last_deleted: deleted, counted: now };
+        let hit = self.hits.entry(site).or_insert(first);
+        hit.last_deleted = hit.last_deleted.max(deleted);
+        if self.state.trip.is_some() {
+            hit.counted = now;
+        }
     }
 
     pub fn reset(&mut self, order: &Unfreeze, now: Time) {
@@ -54,14 +73,18 @@ impl Counter {
         *self = Self { state: BreakerState { trip: None, paused_until }, ..Self::default() };
     }
 
-    /// Applies the hits and the time to the state. Returns whether that has tripped the breaker.
-    pub fn update(&mut self, settings: Option<&Breaker>, now: Time) -> bool {
-        let was_tripped = self.state.trip.is_some();
+    /// Applies the hits and the time to the state.
+    pub fn update(&mut self, settings: Option<&Breaker>, now: Time) {
         let is_recent =
             |time: Time| settings.is_some_and(|it| now.seconds_since(time) < it.window_seconds);
         self.hits.retain(|_, hit| is_recent(hit.counted));
         self.state.paused_until.take_if(|it| *it <= now);
-        match settings.filter(|it| self.hits.len() as i64 >= it.sites) {
+
+        let has_lasted = |hit: &&Hit| {
+            self.state.trip.is_some() || now.seconds_since(hit.counted) >= REPLACEMENT_SECONDS
+        };
+        let lasting = self.hits.values().filter(has_lasted).count();
+        match settings.filter(|it| lasting as i64 >= it.sites) {
             Some(it) => {
                 self.state.trip.get_or_insert_with(|| trip(&self.hits, now)).frozen |= it.freezes()
             }
@@ -69,13 +92,12 @@ impl Counter {
             None => _ = self.state.trip.take_if(|it| !it.frozen && !is_recent(it.time)),
         }
 
-        let Some(trip) = &mut self.state.trip else { return false };
+        let Some(trip) = &mut self.state.trip else { return };
         for (site, hit) in &self.hits {
             trip.count += usize::from(trip.counted.insert(site.clone()));
             let (first, last) = trip.hits.unwrap_or((trip.time, trip.time));
-            trip.hits = Some((first.min(hit.deleted), last.max(hit.deleted)));
+            trip.hits = Some((first.min(hit.deleted), last.max(hit.last_deleted)));
         }
-        !was_tripped
     }
 
     /// Returns the condition `Tripped`.
@@ -131,15 +153,35 @@ mod tests {
         Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
     }
 
-    /// Hits a new Site at each time, and returns whether the breaker is tripped after the last.
+    /// Hits a new Site at each time, and returns whether the breaker is tripped once the last has lasted.
     fn hit(counter: &mut Counter, settings: &Breaker, times: &[i64]) -> bool {
         for time in times {
             counter.update(Some(settings), at(*time));
-            let hit = Hit { deleted: at(time - 2), counted: at(*time) };
-            counter.hits.extend(counter.counts(&time.to_string()).then(|| (time.to_string(), hit)));
-            counter.update(Some(settings), at(*time));
+            if counter.counts(&time.to_string(), Some(settings)) {
+                counter.add(time.to_string(), at(time - 2), at(*time));
+            }
         }
+        counter.update(Some(settings), at(times[times.len() - 1] + REPLACEMENT_SECONDS));
         counter.state.trip.is_some()
+    }
+
+    #[test]
+    fn hits_that_do_not_last_stop_deletions_but_trip_nothing() {
+        let (counter, settings) = (&mut Counter::default(), Some(&Breaker::default()));
+        (0..5).for_each(|site| counter.add(site.to_string(), at(0), at(0)));
+        counter.update(settings, at(4));
+        assert!(counter.is_in_doubt(settings) && counter.state.trip.is_none());
+
+        // The rollout goes on to the next Site.
+        counter.hits.remove("0");
+        counter.add("5".to_owned(), at(4), at(4));
+        counter.update(settings, at(8));
+        assert!(counter.is_in_doubt(settings) && counter.state.trip.is_none());
+
+        // A second deletion in a Site does not put the trip off.
+        counter.add("5".to_owned(), at(8), at(8));
+        counter.update(settings, at(9));
+        assert!(!counter.is_in_doubt(settings) && counter.state.trip.is_some());
     }
 
     #[test]
@@ -187,7 +229,7 @@ mod tests {
 
         hit(counter, settings, &[20]);
         assert_eq!((known(&counter.state), known(&stored(counter))), (Some(6), None));
-        assert_eq!(counter.state.trip.as_ref().unwrap().hits, Some((at(8), at(18))));
+        assert_eq!(counter.state.trip.as_ref().unwrap().hits, Some((at(8), at(19))));
     }
 
     #[test]
@@ -213,12 +255,13 @@ mod tests {
     fn trips_at_the_threshold_within_the_window_unless_it_is_paused() {
         let (counter, settings) = (&mut Counter::default(), &Breaker::default());
         assert!(!hit(counter, settings, &[0, 100, 100, 200, 300, 600]));
-        assert!(hit(counter, settings, &[601, 1200]));
+        assert!(hit(counter, settings, &[610]));
+        assert!(hit(counter, settings, &[1200]));
         assert_eq!(counter.state.trip.as_ref().unwrap().since, at(38));
         assert_eq!(counter.state.trip.as_ref().unwrap().count, 6);
-        assert!(!hit(counter, settings, &[1201]));
+        assert!(!hit(counter, settings, &[1215]));
         counter.reset(&Unfreeze { seconds: 10, ..Unfreeze::default() }, at(1300));
         assert!(!hit(counter, settings, &Vec::from_iter(1300..1314)));
-        assert!(hit(counter, settings, &[1314]));
+        assert!(hit(counter, settings, &[1320]));
     }
 }

@@ -1,8 +1,13 @@
 //! Tells a deletion that damages a Site from ordinary work. Pure.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Service;
 use kube::core::{DynamicObject, ObjectMeta};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::outline::repository;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::kinds::{Time, names};
@@ -32,17 +37,61 @@ pub fn is_excused_by(kind: &str, deleted: &ObjectMeta, other: &ObjectMeta, now: 
         && (matches!(kind, "PersistentVolumeClaim" | "Secret") || is_new || is_same_name)
 }
 
-/// Identifies what the spec of a Deployment runs, in any version.
-pub fn program(spec: &Value) -> String {
-    let container = &spec["template"]["spec"]["containers"][0];
-    let image = repository(container["image"].as_str().unwrap_or_default());
-    json!([image, container["command"], container["args"]]).to_string()
+/// What a Deployment runs.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Program {
+    image: String,
+    /// The command and its arguments.
+    command: String,
+    /// A digest of the variables.
+    environment: String,
+    pod_labels: BTreeMap<String, String>,
 }
 
-/// Whether a Deployment goes on running the program of a deleted one, as after a canary or a blue-green release.
-pub fn is_twin(deleted: &str, other: &DynamicObject) -> bool {
-    let spec = &other.data["spec"];
-    other.metadata.deletion_timestamp.is_none() && spec["replicas"] != 0 && program(spec) == deleted
+/// How a remaining Deployment relates to a deleted one.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Kinship {
+    Unrelated,
+    /// It goes on running the program, as after a blue-green release.
+    Twin,
+    /// Only its variables differ. It is a twin if it answers for the same Service, and otherwise has another job.
+    Sibling,
+}
+
+impl Program {
+    pub fn of(spec: &Value) -> Self {
+        let pod = &spec["template"];
+        let container = &pod["spec"]["containers"][0];
+        Self {
+            image: container["image"].as_str().unwrap_or_default().to_owned(),
+            command: json!([container["command"], container["args"]]).to_string(),
+            environment: object_digest(&json!([container["env"], container["envFrom"]])),
+            pod_labels: BTreeMap::deserialize(&pod["metadata"]["labels"]).unwrap_or_default(),
+        }
+    }
+
+    pub fn kinship(&self, other: &DynamicObject) -> Kinship {
+        let spec = &other.data["spec"];
+        let program = Self::of(spec);
+        let runs = other.metadata.deletion_timestamp.is_none() && spec["replicas"] != 0;
+        let is_alike = repository(&program.image) == repository(&self.image)
+            && program.command == self.command;
+
+        if !runs || !is_alike {
+            Kinship::Unrelated
+        } else if program.image != self.image || program.environment == self.environment {
+            Kinship::Twin
+        } else {
+            Kinship::Sibling
+        }
+    }
+
+    pub fn is_selected_by(&self, service: &Service) -> bool {
+        let selector = service.spec.as_ref().and_then(|it| it.selector.as_ref());
+        selector.is_some_and(|all| {
+            !all.is_empty() && all.iter().all(|(name, it)| self.pod_labels.get(name) == Some(it))
+        })
+    }
 }
 
 #[cfg(test)]
@@ -110,19 +159,22 @@ mod tests {
 
     #[test]
     fn only_a_running_deployment_of_the_same_program_is_a_twin() {
-        let spec = |image: &str, argument: &str, replicas: i64| {
-            let containers = json!([{"image": image, "args": [argument]}]);
+        let spec = |image: &str, argument: &str, job: &str, replicas: i64| {
+            let env = json!([{"name": "JOB", "value": job}]);
+            let containers = json!([{"image": image, "args": [argument], "env": env}]);
             json!({"replicas": replicas, "template": {"spec": {"containers": containers}}})
         };
-        let deleted = program(&spec("shop:1", "serve", 2));
+        let deleted = Program::of(&spec("shop:1", "serve", "web", 2));
         for (other, expected) in [
-            (spec("shop:2", "serve", 1), true),
-            (spec("shop:2", "serve", 0), false),
-            (spec("shop:1", "work", 1), false),
-            (spec("cache:1", "serve", 1), false),
+            (spec("shop:1", "serve", "web", 1), Kinship::Twin),
+            (spec("shop:2", "serve", "green", 1), Kinship::Twin),
+            (spec("shop:1", "serve", "worker", 1), Kinship::Sibling),
+            (spec("shop:2", "serve", "web", 0), Kinship::Unrelated),
+            (spec("shop:1", "work", "web", 1), Kinship::Unrelated),
+            (spec("cache:1", "serve", "web", 1), Kinship::Unrelated),
         ] {
             let live = serde_json::from_value(json!({"metadata": {}, "spec": other})).unwrap();
-            assert_eq!(is_twin(&deleted, &live), expected, "{other}");
+            assert_eq!(deleted.kinship(&live), expected, "{other}");
         }
     }
 }

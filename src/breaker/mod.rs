@@ -27,7 +27,7 @@ use crate::cluster::{
 use crate::fleet::{Fleet, follow};
 use crate::kinds::format::quoted;
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, DeletionPolicy, Reason, Unfreeze, names,
+    Breaker, ConditionStatus, ConditionType, Conditions, DeletionPolicy, Reason, Unfreeze, names,
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -42,6 +42,7 @@ struct Controller {
     policy: watch::Receiver<Option<DeletionPolicy>>,
     /// Whether the stored state was read.
     is_loaded: bool,
+    is_in_doubt: bool,
 }
 
 pub async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, down: Shutdown) {
@@ -66,6 +67,7 @@ pub async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, down: Shut
         switch: Switch::new(false),
         policy,
         is_loaded: false,
+        is_in_doubt: false,
     };
     repeat(ctx, controller, down).await;
 }
@@ -84,9 +86,10 @@ impl Loop for Controller {
     }
 
     async fn woken(&mut self) {
-        // After a trip, each hit changes the stored count, for which a tick is soon enough.
+        // Once deletions have stopped, a tick is soon enough for a further hit.
+        let is_armed = self.counter.state.trip.is_none() && !self.is_in_doubt;
         tokio::select! {
-            () = self.suspects.added.notified(), if self.counter.state.trip.is_none() => {}
+            () = self.suspects.added.notified(), if is_armed => {}
             Ok(()) = self.policy.changed() => {}
             else => std::future::pending().await,
         }
@@ -111,6 +114,7 @@ impl Controller {
         let settings = decide::settings(policy, self.ctx.guard_mode);
         let settings = settings.as_ref();
         let counted = self.count(settings).await;
+        self.is_in_doubt = self.counter.is_in_doubt(settings);
         if let (Some(trip), Some(accident)) =
             (&mut self.counter.state.trip, &*self.ctx.accident.lock())
         {
@@ -124,7 +128,10 @@ impl Controller {
         metrics.since.set(trip.as_ref().map_or(0, |it| it.since.utc().timestamp()));
         self.ctx.trip.lock().clone_from(trip);
 
-        let switched = self.switch.set(&self.ctx, &self.fleet, &self.counter.state, settings).await;
+        let state = &self.counter.state;
+        let is_stopped =
+            state.is_frozen() || self.is_in_doubt && settings.is_some_and(Breaker::freezes);
+        let switched = self.switch.set(&self.ctx, &self.fleet, state, settings, is_stopped).await;
         let is_broken = matches!(self.switch.works, Some((ConditionStatus::False, ..)));
         metrics.freeze_broken.set(is_broken.into());
 
@@ -137,12 +144,18 @@ impl Controller {
         switched.and(counted)
     }
 
-    /// Checks the waiting deletions. It returns as soon as the breaker trips.
-    async fn count(&mut self, settings: Option<&crate::kinds::Breaker>) -> Result<()> {
-        let (ctx, mut all) = (&self.ctx, self.suspects.take());
-        self.counter.update(settings, ctx.now());
+    /// Checks the waiting deletions. It returns as soon as enough Sites are hit.
+    async fn count(&mut self, settings: Option<&Breaker>) -> Result<()> {
+        let (ctx, mut all) = (self.ctx.clone(), self.suspects.take());
         self.causes.keep(|site| self.counter.hits.contains_key(site), &all);
-        all.retain(|it| settings.is_some() && self.counter.counts(&it.site));
+        if self.counter.is_in_doubt(settings) {
+            self.forget_repaired().await;
+        }
+        self.counter.update(settings, ctx.now());
+
+        let was_in_doubt = self.counter.is_in_doubt(settings);
+        all.retain(|it| self.counter.counts(&it.site, settings));
+        let ctx = &ctx;
         let check = |it| async move { (observe::is_hit(ctx, &it).await, it) };
         let mut checks =
             stream::iter(all.clone()).map(check).buffer_unordered(observe::MAX_IN_FLIGHT);
@@ -153,28 +166,35 @@ impl Controller {
                 Ok(true) => {
                     let is_first = !self.counter.hits.contains_key(&suspect.site);
                     if is_first && settings.is_some_and(|it| self.counter.is_one_short(it)) {
-                        for site in self.causes.take_repaired(ctx).await {
-                            self.counter.hits.remove(&site);
-                        }
+                        self.forget_repaired().await;
                     }
                     if is_first && self.counter.state.trip.is_none() {
                         self.causes.begin(&suspect.site, &all);
                     }
-
-                    let hit = decide::Hit { deleted: suspect.deleted, counted: ctx.now() };
-                    self.counter.hits.insert(suspect.site, hit);
+                    self.counter.add(suspect.site, suspect.deleted, ctx.now());
                 }
                 Err(error) => {
                     self.suspects.put_back(suspect);
                     outcome = Err(error);
                 }
             }
-            if self.counter.update(settings, ctx.now()) {
+            if !was_in_doubt && self.counter.is_in_doubt(settings) {
                 all.into_iter().for_each(|it| self.suspects.put_back(it));
                 break;
             }
         }
+
+        // A trip needs a new check of its hits, which the next round makes.
+        if self.counter.state.trip.is_some() {
+            self.counter.update(settings, ctx.now());
+        }
         outcome
+    }
+
+    async fn forget_repaired(&mut self) {
+        for site in self.causes.take_repaired(&self.ctx).await {
+            self.counter.hits.remove(&site);
+        }
     }
 
     /// Removes the order first, so that a stale copy of it can never reset a later trip.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use k8s_openapi::api::core::v1::Service;
 use kube::Api;
 use kube::api::DynamicObject;
 use kube::core::ObjectMeta;
@@ -12,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::hit::{is_excused_by, is_lasting, is_twin, program};
+use super::hit::{Kinship, Program, is_excused_by, is_lasting};
 use crate::cluster::objects::breaker::KINDS;
 use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
@@ -31,12 +32,11 @@ pub struct Suspect {
     kind: (&'static str, &'static str),
     namespace: String,
     metadata: ObjectMeta,
-    /// What a Deployment runs.
-    program: Option<String>,
+    program: Option<Program>,
 }
 
 /// One deletion stands for all with the same namespace, kind and program.
-type Key = (String, String, Option<String>);
+type Key = (String, String, Option<Program>);
 
 impl Suspect {
     fn key(&self) -> Key {
@@ -77,7 +77,7 @@ impl Suspects {
                 .iter()
                 .any(|it| it.contains_key(names::ANNOTATION_RESTORE));
         if is_lasting(live) && !is_scratch && !is_own {
-            let program = (kind.1 == "Deployment").then(|| program(&live["spec"]));
+            let program = (kind.1 == "Deployment").then(|| Program::of(&live["spec"]));
             self.put_back(Suspect { site: site_name, deleted, kind, namespace, metadata, program });
             self.added.notify_one();
         }
@@ -159,10 +159,19 @@ async fn lacks_excuse(
     let operation = format!("list {}", resource.plural);
     let excuses = |other: &ObjectMeta| is_excused_by(kind, metadata, other, ctx.now());
     if let Some(program) = program {
+        let mut siblings = vec![];
         while let Some(page) = pages.read(&api).await.during(&operation)? {
-            if page.iter().any(|other| excuses(&other.metadata) || is_twin(program, other)) {
-                return Ok(false);
+            for other in &page {
+                match program.kinship(other) {
+                    _ if excuses(&other.metadata) => return Ok(false),
+                    Kinship::Twin => return Ok(false),
+                    Kinship::Sibling => siblings.push(Program::of(&other.data["spec"])),
+                    Kinship::Unrelated => {}
+                }
             }
+        }
+        if !siblings.is_empty() && shares_service(ctx, namespace, program, &siblings).await? {
+            return Ok(false);
         }
     } else {
         while let Some(page) = pages.read_metadata(&api).await.during(&operation)? {
@@ -172,4 +181,25 @@ async fn lacks_excuse(
         }
     }
     Ok(true)
+}
+
+/// Whether a Service that selected the deleted Pods also selects those of a sibling, as with a canary.
+async fn shares_service(
+    ctx: &Context,
+    namespace: &str,
+    deleted: &Program,
+    siblings: &[Program],
+) -> Result<bool> {
+    let api = Api::<Service>::namespaced(ctx.client.clone(), namespace);
+    let is_shared = |service: &Service| {
+        deleted.is_selected_by(service) && siblings.iter().any(|it| it.is_selected_by(service))
+    };
+
+    let mut pages = Pages::of(PAGE);
+    while let Some(page) = pages.read(&api).await.during("list services")? {
+        if page.iter().any(is_shared) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -49,11 +49,12 @@ impl Switch {
         fleet: &Fleet,
         state: &BreakerState,
         settings: Option<&Breaker>,
+        is_stopped: bool,
     ) -> Result<()> {
         let may_freeze = state.is_frozen() || settings.is_some_and(Breaker::freezes);
         self.may_freeze = may_freeze;
         let is_due = Instant::now() >= self.write_due && may_freeze;
-        let role = role(state, settings, may_freeze);
+        let role = role(state, settings, may_freeze, is_stopped);
         if self.written.as_ref().map_or(settings.is_some(), |last| *last != role || is_due) {
             if let Err(error) = write(ctx, &role, may_freeze).await {
                 self.works = may_freeze.then(|| {
@@ -76,11 +77,15 @@ impl Switch {
 }
 
 /// The resource `freezes` does not exist. The verb is one that the operator has on every resource, so that it may grant it.
-fn role(state: &BreakerState, settings: Option<&Breaker>, may_freeze: bool) -> Value {
+fn role(
+    state: &BreakerState,
+    settings: Option<&Breaker>,
+    may_freeze: bool,
+    is_stopped: bool,
+) -> Value {
     let exempt =
         settings.iter().flat_map(|it| &it.exempt_users).map(|user| format!("except:{user}"));
-    let all =
-        Vec::from_iter(exempt.chain([if state.is_frozen() { "all" } else { "probe" }.to_owned()]));
+    let all = Vec::from_iter(exempt.chain([if is_stopped { "all" } else { "probe" }.to_owned()]));
     let rule = json!({ "apiGroups": [names::GROUP], "resources": ["freezes"], "verbs": ["create"], "resourceNames": all });
     let mut role = state.role();
     role["rules"] = Value::from_iter(may_freeze.then_some(rule));

@@ -1,5 +1,7 @@
 //! The circuit breaker reacts to a script.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::Office;
@@ -106,6 +108,56 @@ async fn by_default_releases_pass_and_a_script_stops_at_five_sites() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
+async fn a_parallel_replacement_trips_nothing_and_a_worker_excuses_no_lost_shop() {
+    let sites = ["acme", "bolt", "cork", "dune", "echo"];
+    let Some(office) = Office::with_databases(&sites).await else { return };
+    let deployment = |site: &str, name: &str, tier: &str| {
+        let labels = json!({"name": name, "tier": tier});
+        let container =
+            json!({"name": "main", "image": "shop:1", "env": [{"name": "JOB", "value": name}]});
+        json!({
+            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": site, "labels": labels},
+            "spec": {
+                "selector": {"matchLabels": labels},
+                "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+            },
+        })
+    };
+    let in_all = |make: &dyn Fn(&str) -> serde_json::Value| json!({"apiVersion": "v1", "kind": "List", "items": sites.map(make)});
+    let create = |name: &str, tier: &str| {
+        office.admin.create(&in_all(&|site| deployment(site, name, tier))).expect_ok();
+    };
+    let delete = |name: &str| office.kubectl(&format!("delete deployment -A -l name={name}"));
+    let is_stopped = || !office.admin.kubectl("delete secret db -n acme --dry-run=server").ok;
+    create("worker", "back");
+    // A newer Deployment would count as the same one under a new name.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    create("web", "front");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    create("canary", "front");
+    let service = |site: &str| {
+        let spec = json!({"selector": {"tier": "front"}, "ports": [{"port": 80}]});
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": site}, "spec": spec})
+    };
+    office.admin.create(&in_all(&service)).expect_ok();
+    office.wait_until_recorded();
+
+    delete("canary");
+    office.wait_until_recorded();
+    assert!(!is_stopped(), "`web` answers for the canary's Service");
+
+    delete("web");
+    office.admin.wait_until("dpol default", "a refusal", |_| is_stopped());
+    create("web", "front");
+    office.admin.wait_until("dpol default", "no refusal", |_| !is_stopped());
+    office.wait_for_breaker("Tripped", "Armed");
+
+    delete("web");
+    office.wait_for_breaker("Tripped", "Frozen");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn a_freeze_stops_administrators_and_purges_until_a_person_lifts_it() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
     office.site("dune", 4, false);
@@ -130,7 +182,7 @@ async fn a_freeze_stops_administrators_and_purges_until_a_person_lifts_it() {
     let (before, undo) = (["acme", "bolt"].map(|it| office.database(it)), super::undo_from_now());
     office.script("acme");
     office.hold("leaving", "Site", &["site-4"], 20);
-    let window_end = std::time::Instant::now() + std::time::Duration::from_secs(25);
+    let window_end = std::time::Instant::now() + Duration::from_secs(25);
     office.kubectl("delete pvc --all -n bolt --wait=false");
     office.wait_for_breaker("Tripped", "Frozen");
     office.admin.wait_until("dpol default", "a refusal", |_| !delete(&office.admin).ok);
