@@ -656,6 +656,12 @@ spec:
                           description: The number of objects at the last count. Not in the digest.
                           format: int64
                           type: integer
+                        outage:
+                          description: |-
+                            Why the tenant was down when the plan was made. The alert `ReprieveTenantDown` for it then does not cancel the
+                            request. Not in the digest.
+                          nullable: true
+                          type: string
                         paused:
                           description: >-
                             The number of custom resources that the hold pauses, such as KEDA

@@ -1757,6 +1757,17 @@ spec:
                         items:
                           description: The entries that have hurt some tenants together.
                           properties:
+                            alikeCount:
+                              description: >-
+                                The number of Sites that got an alike change and still serve. The command
+                                leaves them out.
+                              format: int64
+                              type: integer
+                            alikeSites:
+                              description: The names of the first ten.
+                              items:
+                                type: string
+                              type: array
                             command:
                               description: The command that undoes them.
                               type: string
@@ -1861,6 +1872,28 @@ spec:
                                   truncated:
                                     description: True if there are more names or fields.
                                     type: boolean
+                                  values:
+                                    description: >-
+                                      The first five changes of images, replicas, ports, selectors, hosts and
+                                      references.
+                                    items:
+                                      description: The old and the new value of a field.
+                                      properties:
+                                        field:
+                                          description: "The end of the field's path. Example: `port.number`."
+                                          type: string
+                                        new:
+                                          description: The value after the change. Unset if the field was removed.
+                                          nullable: true
+                                          type: string
+                                        old:
+                                          description: The value before the change. Unset if the field is new.
+                                          nullable: true
+                                          type: string
+                                      required:
+                                      - field
+                                      type: object
+                                    type: array
                                 required:
                                 - action
                                 - count
@@ -1974,6 +2007,7 @@ spec:
                                   - AtRisk
                                   - Held
                                   - Unknown
+                                  - Asleep
                                   - Serving
                                   type: string
                               required:
@@ -2008,6 +2042,11 @@ spec:
                                   - command
                                   - purpose
                                   type: object
+                                since:
+                                  description: When that state began.
+                                  format: date-time
+                                  nullable: true
+                                  type: string
                                 site:
                                   description: The name of the Site.
                                   type: string
@@ -2018,6 +2057,7 @@ spec:
                                   - AtRisk
                                   - Held
                                   - Unknown
+                                  - Asleep
                                   - Serving
                                   type: string
                               required:
@@ -2034,6 +2074,32 @@ spec:
                         description: The number of earlier entries that are not listed.
                         format: int64
                         type: integer
+                      outages:
+                        description: The last 500 outages of the period.
+                        items:
+                          description: A period in which a tenant was down.
+                          properties:
+                            cause:
+                              description: The beginning of its first cause.
+                              type: string
+                            endTime:
+                              description: Its end. Unset while it lasts.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            site:
+                              description: The name of the Site.
+                              type: string
+                            startTime:
+                              description: Its start.
+                              format: date-time
+                              type: string
+                          required:
+                          - cause
+                          - site
+                          - startTime
+                          type: object
+                        type: array
                       sinceTime:
                         description: The start of the period. Unset if no journal was read.
                         format: date-time

@@ -13,7 +13,7 @@
 //! 2. `guard`: the admission policies and RBAC rules, as data. `api`: the public name of `kinds`.
 //! 3. `cluster`: the Kubernetes client and the controller runtime.
 //! 4. `hold`: stopping workloads and retaining volumes. `hooks`: the Jobs that run around a backup,
-//!    restore or drill.
+//!    restore or drill. `alerts`: the client of Alertmanager.
 //! 5. `store`: the archive format and the backup store.
 //! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
 //! 7. `data`: the gateway and the Jobs that move volume data to and from the store.
@@ -27,6 +27,8 @@
 //! 14. `sandbox`: the local test cluster and the demo.
 
 pub(crate) mod adoption;
+#[doc(hidden)]
+pub mod alerts;
 pub mod api;
 #[doc(hidden)]
 pub mod backup;

@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod meter;
+mod serving;
 
 use std::fs;
 use std::path::PathBuf;
@@ -46,6 +47,9 @@ struct Args {
     /// Stop after measuring `kubectl reprieve status`.
     #[arg(long)]
     status_only: bool,
+    /// Instead, give each Site a Pod and a Service, and measure the verdicts on tenants.
+    #[arg(long)]
+    serving: bool,
     /// Stop after measuring the backups.
     #[arg(long)]
     backups_only: bool,
@@ -78,7 +82,11 @@ async fn main() -> Result<()> {
     );
     println!("{}", Cost::HEADER);
     for sites in bench.args.sites.clone() {
-        bench.fleet(sites).await.with_context(|| format!("{sites} Sites"))?;
+        let result = match bench.args.serving {
+            true => bench.serving(sites).await,
+            false => bench.fleet(sites).await,
+        };
+        result.with_context(|| format!("{sites} Sites"))?;
     }
     Ok(())
 }
@@ -194,7 +202,6 @@ impl Bench {
         self.record(meter.stop_with_latency(unrelated, "restore", sites, &operator).await?)
     }
 
-    /// Measures the live check of every tenant.
     async fn status(&mut self, sandbox: &Sandbox, operator: &Operator, sites: usize) -> Result<()> {
         let plugin = env!("CARGO_BIN_EXE_kubectl-reprieve");
         let mut command = sandbox.command(plugin, &sandbox.admin_kubeconfig());

@@ -57,6 +57,10 @@ impl Cost {
         format!("{:.3} of the CPU, {writes:.3} of the writes", cpu(self) / cpu(other))
     }
 
+    pub fn requests(&self, kind: &str) -> usize {
+        self.requests_by_kind.get(kind).copied().unwrap_or(0)
+    }
+
     pub fn row(&self) -> String {
         let Self { job, sites, seconds, requests, peak_mebibytes: peak, .. } = self;
         let (server, operator_cpu) = (self.api_server_cpu_seconds, self.operator_cpu_seconds);

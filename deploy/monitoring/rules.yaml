@@ -26,6 +26,20 @@ groups:
     expr: max(reprieve_breaker_undo_since_timestamp_seconds) > 0
     labels:
       severity: critical
+  - alert: ReprieveTenantDown
+    annotations:
+      description: >-
+        A request would not reach a ready Pod. `kubectl reprieve explain site/{{
+        $labels.site }}` shows the cause, since when, and what to run.
+      runbook: docs/runbooks/tenant-down.md
+      runbook_url: docs/runbooks/tenant-down.md
+      summary: The tenant of Site {{ $labels.site }} is down
+    expr: >-
+      max by (site)
+      (reprieve_tenant_down_since_timestamp_seconds{evidence="objects"}) > 0
+    for: 3m
+    labels:
+      severity: critical
   - alert: ReprieveInventoriesShrinking
     annotations:
       description: >-

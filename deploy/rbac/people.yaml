@@ -19,14 +19,6 @@ rules:
   - list
   - watch
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -115,14 +107,6 @@ rules:
   - update
   - delete
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -208,14 +192,6 @@ rules:
   verbs:
   - approve
   - patch
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -330,14 +306,6 @@ rules:
   - update
   - delete
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -426,14 +394,6 @@ rules:
   - create
   - patch
   - update
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -551,14 +511,6 @@ rules:
   - patch
   - lift-hold
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -674,14 +626,6 @@ rules:
   verbs:
   - delete
   - delete-tombstone
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:

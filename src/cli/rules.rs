@@ -63,6 +63,17 @@ pub fn rules() -> Vec<Rule> {
             runbook: "breaker",
         },
         Rule {
+            alert: crate::alerts::facts::TENANT_DOWN,
+            // The alert that is the evidence has paged somebody already.
+            expr: r#"max by (site) (reprieve_tenant_down_since_timestamp_seconds{evidence="objects"}) > 0"#.to_owned(),
+            pending: "3m",
+            severity: "critical",
+            summary: "The tenant of Site {{ $labels.site }} is down",
+            description: "A request would not reach a ready Pod. `kubectl reprieve explain \
+                 site/{{ $labels.site }}` shows the cause, since when, and what to run.",
+            runbook: "tenant-down",
+        },
+        Rule {
             alert: "ReprieveInventoriesShrinking",
             expr: "max(reprieve_sites_shrunk) >= 3".to_owned(),
             pending: "",

@@ -165,7 +165,6 @@ fn count(requests: &[Arc<DeserializeGuard<DeletionRequest>>]) -> RequestCounts {
         if state.is_final() {
             continue;
         }
-        counts.open += 1;
         for (type_, _) in gates::GATES {
             if let Some(gate) = status.conditions.get(type_)
                 && gate.status != ConditionStatus::True

@@ -1,11 +1,13 @@
 //! Reads the versions of one Site's objects from archives, and writes the chosen ones to a new archive, with bounded memory.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::details::Details;
 use super::facts::{Body, Origin, Version};
+use super::leaves::Leaves;
 use super::reversals::Reversal;
 use crate::cluster::Error;
 use crate::cluster::objects::apply_order::rank;
@@ -35,6 +37,8 @@ pub struct Archives {
     bytes: usize,
     /// Whether each version gets its [`Content`].
     with_content: bool,
+    /// Whether each change gets its [`Leaves`].
+    with_leaves: bool,
 }
 
 impl Archives {
@@ -45,6 +49,10 @@ impl Archives {
     /// For a reader that needs no object again.
     pub fn without_bodies() -> Self {
         Self { bytes: MAX_LOADED_BYTES, ..Self::default() }
+    }
+
+    pub fn for_timeline() -> Self {
+        Self { with_leaves: true, ..Self::without_bodies() }
     }
 
     /// Returns the `wanted` objects of a backup.
@@ -76,14 +84,17 @@ impl Archives {
             if wanted(&key) && is_undoable(&key, &live) {
                 self.bytes += entry.live.as_ref().map_or(MAX_LOADED_BYTES, |it| it.get().len());
                 self.bytes += entry.event.as_ref().map_or(0, |it| it.get().len());
-                let details = Details { patch: None, ..details_of(entry.event.as_ref()) };
+                let details = details_of(entry.event.as_ref());
+                let leaves = self.with_leaves.then(|| Leaves::of(&key, &live, &details));
+                let leaves = leaves.flatten().map(Arc::new);
+                let details = Details { patch: None, ..details };
                 let body = if self.bytes < MAX_LOADED_BYTES {
                     Body::Loaded(Box::new(reader.parse(entry)?))
                 } else {
                     Body::Stored(self.sources.len())
                 };
                 let mut version =
-                    Version { details, ..Version::of(key, &live, origin, seen, body) };
+                    Version { details, leaves, ..Version::of(key, &live, origin, seen, body) };
                 if self.with_content {
                     let recorded = version.details.result.filter(|_| !version.is_change());
                     version.content = Some(recorded.unwrap_or_else(|| Content::of(&live)));

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::details::{Details, revision_of};
 use super::kinship::{bound_by, likeness};
+use super::leaves::Leaves;
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
@@ -96,6 +97,8 @@ pub struct Version {
     pub outline: Option<Arc<Outline>>,
     /// For a creation, see [`likeness`].
     pub likeness: Option<u32>,
+    /// For a change. Only a timeline computes them.
+    pub leaves: Option<Arc<Leaves>>,
     /// For a RoleBinding, its Role and its ServiceAccounts.
     pub binds: Vec<ObjectKey>,
     /// Without the patch, which stays in the body.
@@ -178,6 +181,7 @@ impl Version {
                 .then(|| Outline::of(&key, live).map(Arc::new))
                 .flatten(),
             likeness: (origin == Origin::Creation).then(|| likeness(&key, live)).flatten(),
+            leaves: None,
             binds: bound_by(&key, live),
             details: Details::default(),
             content: None,

@@ -16,10 +16,15 @@ pub fn likeness(key: &ObjectKey, object: &Value) -> Option<u32> {
         _ => json!(["spec", "data", "rules", "subjects", "roleRef"].map(|it| &object[it])),
     };
 
+    Some(digest_in(key.namespace.as_ref()?, &content.to_string()))
+}
+
+/// Digests a text without the name of its namespace.
+pub fn digest_in(namespace: &str, text: &str) -> u32 {
     let words = |text: &str| format!(" {} ", text.replace(|it: char| !it.is_alphanumeric(), "  "));
     let mut hasher = DefaultHasher::new();
-    words(&content.to_string()).replace(&words(key.namespace.as_ref()?), " ").hash(&mut hasher);
-    Some(hasher.finish() as u32)
+    words(text).replace(&words(namespace), " ").hash(&mut hasher);
+    hasher.finish() as u32
 }
 
 /// Returns the ServiceAccounts and the Role of a RoleBinding.

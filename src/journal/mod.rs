@@ -4,9 +4,11 @@ pub mod archives;
 pub mod details;
 pub mod facts;
 mod kinship;
+pub mod leaves;
 pub mod read;
 pub mod record;
 pub mod reversals;
+mod series;
 #[cfg(test)]
 mod tests;
 pub mod timeline;

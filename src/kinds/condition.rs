@@ -36,6 +36,8 @@ macro_rules! condition_types {
 condition_types! {
     /// The object is working as specified.
     Ready,
+    /// A request for the Site's tenant would reach a ready Pod. `status.serving` has the details.
+    Serving,
     /// The operator is working on the object (abnormal-true, as in kstatus).
     Reconciling,
     /// The operator cannot continue without intervention (abnormal-true, as in kstatus).

@@ -28,6 +28,7 @@ conditions! {
         Ready: Ready OwnerGone DiskMissing Progressing DuplicateId PolicyNotFound AccountChanged
             NamespaceNotAdoptable NamespaceTerminating NamespaceLost AwaitingRestore StoreUnavailable
             PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped ClaimTerminating;
+        Serving: TenantServing TenantAtRisk TenantDown TenantAsleep TenantUnknown PendingDeletion;
         BackupScheduled: Scheduled Suspended InvalidSchedule EntityNotActive ClocksDisagree BackupFailed;
         BackupCurrent: BackupCurrent AwaitingFirstBackup BackupOverdue NoSchedule;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;

@@ -24,6 +24,7 @@ mod reason;
 mod references;
 pub(crate) mod restore;
 pub mod saved;
+mod serving;
 mod site;
 mod snapshots;
 mod time;
@@ -93,14 +94,15 @@ pub use restore::report::{
     VerifiedSite,
 };
 pub use restore::timeline::{
-    Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
-    TimelineScope, Undone,
+    ChangedValue, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap,
+    TimelineObjects, TimelineOutage, TimelineScope, Undone,
 };
 pub use restore::undo::{ObjectGroup, UndoReport, UndoSource};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,
 };
+pub use serving::{Outage, Reach, Serving, TenantAlert};
 pub(crate) use site::default_keep_seconds;
 pub use site::{
     BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,

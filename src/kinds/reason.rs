@@ -42,6 +42,19 @@ reasons! {
     Ready: None,
     /// The operator is working on the object.
     Progressing: None,
+    /// The tenant has ready Pods, and no known damage.
+    TenantServing: None,
+    /// The tenant answers, but has lost data or something that its Pods need, or its new Pods fail.
+    TenantAtRisk: Some("Run the command in `status.serving.nextStep`."),
+    /// A request for the tenant would not reach a ready Pod, or a critical alert fires for it.
+    TenantDown: Some(
+        "Run the command in `status.serving.nextStep`. If the tenant is switched off on purpose, set \
+         `spec.asleep`."
+    ),
+    /// The tenant is declared asleep, or an autoscaler has scaled it to zero.
+    TenantAsleep: None,
+    /// The tenant has never run, is starting, or is being restored.
+    TenantUnknown: None,
     /// The manifests are applied, but some objects are not ready.
     ObjectsNotReady: Some(
         "Run `kubectl describe` on the object named in the message to see why it is not ready."

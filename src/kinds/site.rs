@@ -16,8 +16,10 @@ use super::names;
 use super::notifier::contact;
 use super::references::{NamespaceRef, ObjectRef, PlanBackup};
 use super::restore::drill::DrillOutcome;
+use super::restore::health::{HealthState, TenantHealth};
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
 use super::saved::{SavedFiles, SavedObjects};
+use super::serving::Serving;
 use super::snapshots::SiteData;
 use super::time::Time;
 use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
@@ -46,11 +48,13 @@ use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
     printcolumn(name = "Tenant", type_ = "string", json_path = ".spec.tenant.name", description = "Name of the tenant"),
     printcolumn(name = "State", type_ = "string", json_path = ".status.state", description = "Active, AwaitingRestore, PendingDeletion, Purging, Restoring or Degraded"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status", description = "Whether the Site matches its spec"),
+    printcolumn(name = "Serving", type_ = "string", json_path = ".status.serving.state", description = "Serving, Down, AtRisk, Held, Asleep or Unknown"),
     printcolumn(name = "Apps", type_ = "integer", json_path = ".status.inventory.apps", description = "Number of Apps"),
     printcolumn(name = "Last Backup", type_ = "date", json_path = ".status.lastBackup.verifiedTime", description = "Time since the newest backup was verified", priority = "1"),
     printcolumn(name = "Last Drill", type_ = "string", json_path = ".status.lastDrill.outcome", description = "Outcome of the Site's last drill: Succeeded or Failed", priority = "1"),
     printcolumn(name = "Saved Files", type_ = "date", json_path = ".status.savedFiles.time", description = "Age of the oldest copy or snapshot in the newest verified backup", priority = "1"),
     printcolumn(name = "Unsaved PVCs", type_ = "integer", json_path = ".status.savedFiles.unsavedClaims", description = "Number of PVCs whose files are not in that backup", priority = "1"),
+    printcolumn(name = "Cause", type_ = "string", json_path = ".status.serving.cause", description = "Why the tenant does not serve", priority = "1"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].message", description = "Message of the Ready condition", priority = "1"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since creation")
 )]
@@ -139,6 +143,14 @@ pub struct SiteSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub legal_hold: Option<LegalHold>,
+    /// Declares that the tenant is switched off on purpose. It then does not count as down, whatever happens to its
+    /// workloads, Services and routes. Reprieve stops nothing, and still reports lost data. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub asleep: bool,
 }
 
 /// Whether the status of a kind is restored with its objects.
@@ -273,6 +285,27 @@ impl SiteSpec {
     }
 }
 
+impl Site {
+    /// Returns the operator's last verdict.
+    pub fn serving(&self) -> Option<&Serving> {
+        self.status.as_ref()?.serving.as_ref()
+    }
+
+    /// Like [`Self::serving`], but a Site without a verdict is `Unknown`.
+    pub fn health(&self) -> TenantHealth {
+        let name = self.metadata.name.as_deref().unwrap_or_default();
+        let unjudged = || TenantHealth {
+            site: name.to_owned(),
+            state: HealthState::Unknown,
+            since: None,
+            cause: "the operator has not judged it yet".to_owned(),
+            entries: vec![],
+            next_step: None,
+        };
+        self.serving().map_or_else(unjudged, |it| it.health(name))
+    }
+}
+
 /// The observed state of a Site.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -283,13 +316,16 @@ pub struct SiteStatus {
     /// A one-word summary for display. Automation should read the conditions instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<SiteState>,
-    /// The conditions of the Site: `Ready`, `Reconciling`, `Stalled` and `BackupCurrent`.
+    /// The conditions of the Site: `Ready`, `Serving`, `Reconciling`, `Stalled` and `BackupCurrent`.
     /// `LossDetected` is present while a backup is held, and `DataRestored` while volume data is
     /// missing. `BackupScheduled`, `HooksValid` and `ContactsValid` report on the Site's schedule,
     /// hooks and contacts, if it has them.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// Whether the tenant serves, since when, and why not. The condition `Serving` repeats it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serving: Option<Serving>,
     /// The namespaces of the Site, with their UIDs. A deleted namespace stays in this list so that
     /// its loss is detected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

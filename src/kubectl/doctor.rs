@@ -13,14 +13,11 @@ use super::view::finding::{Finding, Health};
 use super::view::health::{Facts, Operator, findings};
 use crate::cluster::objects::activity::retiring;
 use crate::kinds::check::is_scratch;
-use crate::kinds::{FleetHealth, Site, names};
+use crate::kinds::{Site, names};
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
-    let checked = match facts.sites.is_empty() {
-        true => Ok(FleetHealth::default()),
-        false => super::health::check(session, None).await?,
-    };
+    let checked = super::health::of_fleet(&facts.sites, session.operator_down().await.is_some());
 
     let mut findings = findings(&facts, &session.reader);
     findings.extend(super::view::protections::findings(&facts, session.reader.now));

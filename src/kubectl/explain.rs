@@ -94,17 +94,16 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
         return Ok(());
     }
     let site = object.clone().try_parse::<Site>().ok().filter(|_| resource.kind == "Site");
-    let checked = match &site {
-        Some(site) => {
-            Some(health::check(session, Some(site)).await?.map(|it| health::verdict(&it, name)))
-        }
-        None => None,
-    };
-    let verdict = checked.clone().and_then(Result::ok).flatten();
+    let is_unchecked = site.is_some() && session.operator_down().await.is_some();
+    let checked = health::of_fleet(site.as_slice(), is_unchecked);
+    let verdict = site.as_ref().filter(|_| checked.is_ok()).map(Site::health);
     let is_hurt = verdict.as_ref().is_some_and(|it| it.state.is_trouble());
     show!("{}", reasons(&resource.kind, name, &object.data, is_hurt, &session.reader));
-    show!("{}", verdict.as_ref().map(tenants::of_site).unwrap_or_default());
-    if let Some(Err(why)) = &checked {
+    show!(
+        "{}",
+        verdict.as_ref().map(|it| tenants::of_site(it, &session.reader)).unwrap_or_default()
+    );
+    if let Err(why) = &checked {
         show!("{}", tenants::of_fleet(Err(why), &session.reader));
     }
     if let Some(reason) = object.data["spec"]["legalHold"]["reason"].as_str() {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use kube::ResourceExt as _;
 
+use super::Exit;
 use super::output::{is_wide, say, show};
 use super::session::Session;
 use super::view::advice::with_flags;
@@ -13,7 +14,6 @@ use super::view::overview::progress;
 use super::view::recovery::{self, Recovered};
 use super::view::report;
 use super::view::undo::reversal;
-use super::{Exit, health};
 use crate::cluster::by_name;
 use crate::kinds::{ConditionType, Conditions as _, Restore, RestoreStatus, Site};
 
@@ -93,16 +93,11 @@ async fn recovered(
     };
     let sites = sites.unwrap_or_default();
 
-    let mut verdicts = None;
-    if !sites.is_empty() {
-        verdicts = health::live(session, Some(&sites)).await?;
-    }
     let mut sites = BTreeMap::from_iter(sites.into_iter().map(|it| (it.name_any(), it)));
     names.extend(sites.keys().cloned());
     let describe = |name: String| {
         let site = sites.remove(&name);
-        let verdict =
-            verdicts.as_ref().filter(|_| site.is_some()).and_then(|it| health::verdict(it, &name));
+        let verdict = site.as_ref().map(Site::health);
         Recovered { name, site, verdict }
     };
     Ok(names.into_iter().map(describe).collect())

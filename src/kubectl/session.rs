@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
-use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
@@ -130,18 +129,6 @@ impl Session {
             return Some(Mode::Warn);
         }
         bindings.get(policy::DELETE_NAMESPACES).await.ok().map(|_| Mode::Enforce)
-    }
-
-    /// Whether the caller is known to have this permission for one of Reprieve's resources.
-    pub async fn may_create(&self, resource: &str) -> bool {
-        let [verb, group, resource] =
-            ["create", names::GROUP, resource].map(|it| Some(it.to_owned()));
-        let mut review = SelfSubjectAccessReview::default();
-        review.spec.resource_attributes =
-            Some(ResourceAttributes { verb, group, resource, ..Default::default() });
-        self.create(&review, "check your permissions")
-            .await
-            .is_ok_and(|it| it.status.is_some_and(|it| it.allowed))
     }
 
     /// Returns the caller's authenticated user name.

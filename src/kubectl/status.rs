@@ -26,8 +26,8 @@ use super::{Exit, health};
 use crate::cluster::{chain, events, list_where};
 use crate::kinds::format::duration;
 use crate::kinds::{
-    App, Backup, DeletionPolicy, DeletionRequest, FleetHealth, Notifier, RequestState, Restore,
-    RestoreDrill, Site,
+    App, Backup, DeletionPolicy, DeletionRequest, Notifier, RequestState, Restore, RestoreDrill,
+    Site,
 };
 
 #[derive(Debug, clap::Args)]
@@ -48,10 +48,7 @@ pub async fn status(session: &Session) -> Result<Exit> {
     if let Some(down) = &down {
         say!("! {down}. The status below is stale, and no request proceeds or is cancelled.");
     }
-    let checked = match facts.sites.is_empty() {
-        true => Ok(FleetHealth::default()),
-        false => health::check(session, None).await?,
-    };
+    let checked = health::of_fleet(&facts.sites, down.is_some());
     facts.health = checked.as_ref().ok().cloned();
 
     let trip = super::unfreeze::trip(session).await;
@@ -94,13 +91,15 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
     let in_place = std::io::stdout().is_terminal();
     let mut last = String::new();
     loop {
-        let checked = health::published(session).await;
+        let down = session.operator_down().await;
+        let all_sites = sites.filter(|_| true);
+        let checked = health::of_fleet(&all_sites, down.is_some());
         let facts = Facts {
             health: checked.clone().ok(),
             requests: requests.filter(|request| !request.has_ended()),
             restores: restores.filter(|restore| !restore.has_ended()),
             drills: drills.filter(|_| true),
-            sites: sites.filter(|_| true),
+            sites: all_sites,
             apps: apps.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
             policies: policies.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
             notifiers: notifiers.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
@@ -126,7 +125,6 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
             .await
             .map(|it| format!("\n! {it}\n"))
             .unwrap_or_default();
-        let down = session.operator_down().await;
         if let Some(down) = &down {
             text += &format!("\n! {down}\n");
         }

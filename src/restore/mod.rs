@@ -53,7 +53,7 @@ use self::volume::facts::Options;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
 use crate::data::{self, Movers};
-use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, Time};
+use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, RestoreStatus, Time};
 use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;
@@ -198,9 +198,19 @@ fn selection(spec: &RestoreSpec) -> Selection {
     }
 }
 
+/// Whoever sees the end of a Restore also finds its result in the Sites' verdicts.
+async fn await_verdicts(ctx: &Context, restore: &Restore, next: &RestoreStatus) {
+    let has_written = !restore.spec.dry_run && next.start_time.is_some();
+    let is_last = restore.spec.source.drill.is_none() && restore.owner_references().is_empty();
+    if has_written && is_last && next.completion_time.is_some() && !restore.has_ended() {
+        ctx.tenants.settled().await;
+    }
+}
+
 async fn write_decision(ctx: &Context, facts: &mut Facts, decision: &Decision) -> Result<()> {
     let api: Api<Restore> = Api::all(ctx.client.clone());
     let old = facts.restore.status.as_ref();
+    await_verdicts(ctx, &facts.restore, &decision.status).await;
     write_status(&api, &facts.restore, old, &decision.status, false).await?;
     facts.restore.status = Some(decision.status.clone());
     for event in &decision.events {

@@ -54,6 +54,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     {
         status.missing_volumes.clear();
     }
+    super::serving::set_condition(&mut status, generation);
     protection::losses(&facts.site, &mut status, now);
     protection::protected(&facts.site, facts.unprotected.as_ref(), &mut status, now);
     if let Some(note) = &facts.scheduled {

@@ -20,6 +20,7 @@ mod owners;
 pub(crate) mod protection;
 pub mod recreate;
 mod retiring;
+mod serving;
 mod terminating;
 pub(crate) mod used_crds;
 pub(crate) mod warn_mode;

@@ -482,7 +482,7 @@ async fn restart_does_not_rewrite_unchanged_objects(
     let new = writes(sandbox).split_off(before);
     // Unchanged objects must not be written again. Failed manifests are retried.
     let unexpected = |r: &&String| {
-        // Writes to Sites are inventory updates. The breaker, the verdicts and the journal save their own state.
+        // Writes to Sites are inventory updates and verdicts. The breaker and the journal save their own state.
         let expected = [
             "/drift/",
             "/bad/",
@@ -490,7 +490,6 @@ async fn restart_does_not_rewrite_unchanged_objects(
             "/rights/",
             "/sites/",
             "/reprieve-breaker?",
-            "/reprieve-health?",
             "/reprieve-journal?",
         ];
         !expected.iter().any(|fragments| r.contains(fragments))

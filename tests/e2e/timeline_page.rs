@@ -6,7 +6,7 @@ use std::process::Command;
 use reprieve::kinds::Time;
 use serde_json::{Value, json};
 
-use crate::support::checks::text;
+use crate::support::checks::{elements, text};
 use crate::tools::prerequisites;
 
 const HOSTILE: &str =
@@ -20,6 +20,7 @@ const DRIVER: &str = r#"<body style="margin:0"><iframe src="page.html" style="bo
   setTimeout(() => document.title = encodeURIComponent(JSON.stringify({
     before, panel: all('aside')[0].innerText, rows: all('.site').map((it) => it.innerText),
     suspects: all('.row .suspected').filter((it) => { const at = it.getBoundingClientRect(); return it.contains(page.elementFromPoint(at.x + 5, at.y + 5)); }).length,
+    bars: all('.row .outage').map((it) => it.getBoundingClientRect().width),
     foreign: all('img, script, link, [src], [onerror], a:not([href^=\'#\'])').length,
     overflows: all('html, aside').some((it) => it.scrollWidth > it.clientWidth),
   })), 100);
@@ -73,7 +74,11 @@ fn busy_page() -> String {
     let accident = json!({"entries": ["00000100"], "siteCount": 6, "sites": hurt, "command": "kubectl reprieve undo 00000100"});
     let tenants =
         Vec::from_iter(hurt.iter().map(|it| verdict(it, "Service shop was deleted", 100)));
-    render(json!({"entries": Vec::from_iter(entries), "accidents": [accident]}), &tenants, 44)
+    let outage = |site: &String, start, end: Option<usize>| json!({"site": site, "startTime": time(start), "endTime": end.map(time), "cause": "no Pod"});
+    let mut outages = Vec::from_iter(hurt.iter().map(|it| outage(it, 100, None)));
+    outages.push(outage(&sites[2], 120, Some(125)));
+    let entries = Vec::from_iter(entries);
+    render(json!({"entries": entries, "accidents": [accident], "outages": outages}), &tenants, 44)
 }
 
 fn hostile_page() -> String {
@@ -133,6 +138,12 @@ fn open(page: &str) -> Option<Value> {
 fn the_first_screen_of_a_busy_fleet_shows_the_accident() {
     let Some(seen) = open(&busy_page()) else { return };
     assert_eq!(seen["suspects"], 3, "four of the six victims share a row: {seen}");
+    let bars = Vec::from_iter(elements(&seen["bars"]).iter().filter_map(Value::as_f64));
+    assert_eq!(bars.len(), 4, "{seen}");
+    assert!(
+        (bars[0] / bars[3] - 41.0 / 5.0).abs() < 0.3,
+        "bars are as long as their outages: {seen}"
+    );
     for fact in ["Service shop was deleted", "kubectl reprieve undo 00000100"] {
         assert!(text(&seen["before"]).contains(fact), "{seen}");
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use reprieve::deletion::facts::alerts::{Alert, AlertResponse};
+use reprieve::alerts::facts::{Alert, AlertResponse};
 use reprieve::deletion::facts::purge_ledger::Ledger;
 use reprieve::deletion::facts::{ArchiveState, Facts, PriorPurge};
 use reprieve::kinds::{
@@ -126,6 +126,7 @@ pub fn falsify(mutant: Mutant, facts: &mut Facts, now: &mut i64) {
                     let api_time = facts.api_time;
                     let alert = Alert {
                         labels: [("alertname".to_owned(), "Watchdog".to_owned())].into(),
+                        started: api_time,
                         updated: api_time,
                         inhibited: false,
                     };

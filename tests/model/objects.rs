@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use reprieve::alerts::facts::{Alert, AlertResponse};
 use reprieve::cluster::ObjectVersion;
-use reprieve::deletion::facts::alerts::{Alert, AlertResponse};
 use reprieve::deletion::facts::{PolicyFacts, SiteFacts};
 use reprieve::hold::workload::{Claim, ClaimSnapshot, Disk, HeldKind, HeldObject};
 use reprieve::kinds::{
@@ -203,6 +203,7 @@ pub fn alert_responses(
         labels: [("alertname", name), ("namespace", namespace)]
             .map(|(k, v)| (k.to_owned(), v.to_owned()))
             .into(),
+        started: at(updated),
         updated: at(updated),
         inhibited: false,
     };

@@ -504,6 +504,20 @@ tests:
               runbook: docs/runbooks/scheduled-request-lost.md
               runbook_url: docs/runbooks/scheduled-request-lost.md
 
+  - name: ReprieveTenantDown fires after 3m, unless another alert is the evidence
+    interval: 1m
+    input_series:
+      - series: 'reprieve_tenant_down_since_timestamp_seconds{site="acme", evidence="objects"}'
+        values: '_ _ 100x20'
+      - series: 'reprieve_tenant_down_since_timestamp_seconds{site="bolt", evidence="alert"}'
+        values: '100x20'
+    alert_rule_test:
+      - {alertname: ReprieveTenantDown, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="ReprieveTenantDown", alertstate="firing", severity="critical"})
+        eval_time: 5m
+        exp_samples: [{labels: '{site="acme"}', value: 1}]
+
   - name: ReprieveStoreEmptied fires after the first sample
     interval: 1m
     input_series:

@@ -32,6 +32,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
+    - description: Serving, Down, AtRisk, Held, Asleep or Unknown
+      jsonPath: .status.serving.state
+      name: Serving
+      type: string
     - description: Number of Apps
       jsonPath: .status.inventory.apps
       name: Apps
@@ -56,6 +60,11 @@ spec:
       name: Unsaved PVCs
       priority: 1
       type: integer
+    - description: Why the tenant does not serve
+      jsonPath: .status.serving.cause
+      name: Cause
+      priority: 1
+      type: string
     - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
@@ -76,6 +85,12 @@ spec:
           spec:
             description: The desired state of a Site.
             properties:
+              asleep:
+                description: |-
+                  Declares that the tenant is switched off on purpose. It then does not count as down, whatever happens to its
+                  workloads, Services and routes. Reprieve stops nothing, and still reports lost data. Defaults to false.
+                nullable: true
+                type: boolean
               backup:
                 description: |-
                   The backup schedule and how long backups are kept. If unset, the Site is backed up daily. Those
@@ -714,7 +729,7 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  The conditions of the Site: `Ready`, `Reconciling`, `Stalled` and `BackupCurrent`.
+                  The conditions of the Site: `Ready`, `Serving`, `Reconciling`, `Stalled` and `BackupCurrent`.
                   `LossDetected` is present while a backup is held, and `DataRestored` while volume data is
                   missing. `BackupScheduled`, `HooksValid` and `ContactsValid` report on the Site's schedule,
                   hooks and contacts, if it has them.
@@ -1450,6 +1465,111 @@ spec:
                 required:
                 - content
                 - digest
+                type: object
+              serving:
+                description: >-
+                  Whether the tenant serves, since when, and why not. The condition `Serving`
+                  repeats it.
+                nullable: true
+                properties:
+                  alert:
+                    description: The critical alert that fires for the tenant, if its objects show no outage.
+                    nullable: true
+                    properties:
+                      name:
+                        description: The name of the alert.
+                        type: string
+                      startTime:
+                        description: When it began to fire.
+                        format: date-time
+                        type: string
+                    required:
+                    - name
+                    - startTime
+                    type: object
+                  cause:
+                    description: The cause of that state. Unset while the tenant serves.
+                    type: string
+                  entries:
+                    description: The IDs of the timeline's entries that are suspected of it.
+                    items:
+                      type: string
+                    type: array
+                  nextStep:
+                    description: What to do about it.
+                    nullable: true
+                    properties:
+                      command:
+                        description: The command.
+                        type: string
+                      purpose:
+                        description: "When or why to run it. Example: `to get the files back`."
+                        type: string
+                    required:
+                    - command
+                    - purpose
+                    type: object
+                  outages:
+                    description: The last ten outages, oldest first.
+                    items:
+                      description: A period in which a tenant was down.
+                      properties:
+                        cause:
+                          description: Its first cause.
+                          type: string
+                        endTime:
+                          description: Its end. Unset while it lasts.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        startTime:
+                          description: Its start.
+                          format: date-time
+                          type: string
+                      required:
+                      - cause
+                      - startTime
+                      type: object
+                    type: array
+                  reach:
+                    description: The outermost link of the way from a request to a Pod.
+                    enum:
+                    - Workload
+                    - Service
+                    - Route
+                    nullable: true
+                    type: string
+                  since:
+                    description: When that state began.
+                    format: date-time
+                    type: string
+                  state:
+                    description: The state of the tenant.
+                    enum:
+                    - Down
+                    - AtRisk
+                    - Held
+                    - Unknown
+                    - Asleep
+                    - Serving
+                    type: string
+                  unusedLinks:
+                    description: |-
+                      The Services that have never selected anything, and the links that led nowhere before the first verdict. At most
+                      20 are listed, and they do not count.
+                    items:
+                      type: string
+                    type: array
+                  wakeTime:
+                    description: >-
+                      When the tenant last woke up. It does not miss a workload or a Service that was
+                      deleted before.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - since
+                - state
                 type: object
               startedEmpty:
                 description: |-
@@ -2515,6 +2635,12 @@ spec:
                           description: The number of objects at the last count. Not in the digest.
                           format: int64
                           type: integer
+                        outage:
+                          description: |-
+                            Why the tenant was down when the plan was made. The alert `ReprieveTenantDown` for it then does not cancel the
+                            request. Not in the digest.
+                          nullable: true
+                          type: string
                         paused:
                           description: >-
                             The number of custom resources that the hold pauses, such as KEDA
@@ -6894,6 +7020,17 @@ spec:
                         items:
                           description: The entries that have hurt some tenants together.
                           properties:
+                            alikeCount:
+                              description: >-
+                                The number of Sites that got an alike change and still serve. The command
+                                leaves them out.
+                              format: int64
+                              type: integer
+                            alikeSites:
+                              description: The names of the first ten.
+                              items:
+                                type: string
+                              type: array
                             command:
                               description: The command that undoes them.
                               type: string
@@ -6998,6 +7135,28 @@ spec:
                                   truncated:
                                     description: True if there are more names or fields.
                                     type: boolean
+                                  values:
+                                    description: >-
+                                      The first five changes of images, replicas, ports, selectors, hosts and
+                                      references.
+                                    items:
+                                      description: The old and the new value of a field.
+                                      properties:
+                                        field:
+                                          description: "The end of the field's path. Example: `port.number`."
+                                          type: string
+                                        new:
+                                          description: The value after the change. Unset if the field was removed.
+                                          nullable: true
+                                          type: string
+                                        old:
+                                          description: The value before the change. Unset if the field is new.
+                                          nullable: true
+                                          type: string
+                                      required:
+                                      - field
+                                      type: object
+                                    type: array
                                 required:
                                 - action
                                 - count
@@ -7111,6 +7270,7 @@ spec:
                                   - AtRisk
                                   - Held
                                   - Unknown
+                                  - Asleep
                                   - Serving
                                   type: string
                               required:
@@ -7145,6 +7305,11 @@ spec:
                                   - command
                                   - purpose
                                   type: object
+                                since:
+                                  description: When that state began.
+                                  format: date-time
+                                  nullable: true
+                                  type: string
                                 site:
                                   description: The name of the Site.
                                   type: string
@@ -7155,6 +7320,7 @@ spec:
                                   - AtRisk
                                   - Held
                                   - Unknown
+                                  - Asleep
                                   - Serving
                                   type: string
                               required:
@@ -7171,6 +7337,32 @@ spec:
                         description: The number of earlier entries that are not listed.
                         format: int64
                         type: integer
+                      outages:
+                        description: The last 500 outages of the period.
+                        items:
+                          description: A period in which a tenant was down.
+                          properties:
+                            cause:
+                              description: The beginning of its first cause.
+                              type: string
+                            endTime:
+                              description: Its end. Unset while it lasts.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            site:
+                              description: The name of the Site.
+                              type: string
+                            startTime:
+                              description: Its start.
+                              format: date-time
+                              type: string
+                          required:
+                          - cause
+                          - site
+                          - startTime
+                          type: object
+                        type: array
                       sinceTime:
                         description: The start of the period. Unset if no journal was read.
                         format: date-time

@@ -166,14 +166,6 @@ rules:
   - list
   - watch
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -262,14 +254,6 @@ rules:
   - update
   - delete
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -355,14 +339,6 @@ rules:
   verbs:
   - approve
   - patch
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -477,14 +453,6 @@ rules:
   - update
   - delete
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -573,14 +541,6 @@ rules:
   - create
   - patch
   - update
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -698,14 +658,6 @@ rules:
   - patch
   - lift-hold
 - apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
-- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -821,14 +773,6 @@ rules:
   verbs:
   - delete
   - delete-tombstone
-- apiGroups:
-  - ""
-  resourceNames:
-  - reprieve-health
-  resources:
-  - configmaps
-  verbs:
-  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:

@@ -103,12 +103,16 @@ fn damaged_claims(new: New<'_>, fuller: Past<'_>) -> Vec<String> {
 }
 
 /// Names the commands that bring back what the `fuller` backup has. A restore does not change an existing PVC.
-/// `undo` is the command for the entries that explain the missing objects.
-pub fn repair(new: New<'_>, fuller: Past<'_>, undo: Option<String>) -> String {
+/// The text is stored, and an entry expires, so only the timeline itself names the undo.
+pub fn repair(new: New<'_>, fuller: Past<'_>, is_in_journal: bool) -> String {
     let restore = Command::Restore { id: &fuller.entry.site.id, at: Some(fuller.entry.time) };
-    let objects = match undo {
-        Some(undo) => format!("The timeline has that deletion. If it was a mistake, run `{undo}`"),
-        None => format!("To restore the missing objects, run `{restore}`"),
+    let timeline = Command::Timeline { id: &fuller.entry.site.id };
+    let objects = match is_in_journal {
+        true => format!(
+            "If that was a mistake, `{timeline}` shows the undo while the recycle bin has the deletion. After that, \
+             run `{restore}`"
+        ),
+        false => format!("To restore the missing objects, run `{restore}`"),
     };
     let claims = damaged_claims(new, fuller);
     if claims.is_empty() {

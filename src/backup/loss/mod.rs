@@ -160,13 +160,13 @@ pub async fn compare(
         let fuller =
             readable(store.entry_of(&fuller).await)?.flatten().unwrap_or_else(|| last.clone());
         let past = Past { entry: &fuller, summary: fuller.summary.as_ref().unwrap_or(&before) };
-        let mut undo = None;
+        let mut is_in_journal = false;
         if reason != Reason::RestoreIncomplete {
             let since = Box::pin(deleted(ctx, store, job, &fuller, |_| true)).await;
-            undo = readable(since)?
-                .and_then(|it| entries::undo(&fuller.site.id, past.summary, new.summary, &it));
+            is_in_journal =
+                readable(since)?.is_some_and(|it| entries::explain(past.summary, new.summary, &it));
         }
-        let repair = decide::repair(new, past, undo);
+        let repair = decide::repair(new, past, is_in_journal);
         let doubt =
             departures.gap.iter().filter(|_| reason == Reason::VolumeLost).map(|gap| {
                 format!(". A routine deletion may look like a loss, because {}", gap.cause)

@@ -97,7 +97,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         // Recovery.
         restore::run(ctx(), store(), movers.clone(), down()).boxed(),
         restore::serving::history::run(ctx(), down()).boxed(),
-        restore::health::publish::run(ctx(), store(), fleet(), down()).boxed(),
+        restore::health::monitor::run(ctx(), store(), fleet(), down()).boxed(),
         hold::fence::orphans::run(ctx(), down()).boxed(),
         drill::run(ctx(), store(), down()).boxed(),
         data::capacity::run(movers.clone(), settings.data_movers, down()).boxed(),

@@ -27,6 +27,7 @@ pub mod owners;
 pub mod pages;
 pub mod readiness;
 pub mod references;
+pub mod request_path;
 pub mod routine;
 pub mod scheduled_backup;
 pub mod site_objects;

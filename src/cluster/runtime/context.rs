@@ -11,6 +11,7 @@ use tokio::sync::{Mutex, Notify, OnceCell, watch};
 
 use super::failures::Failures;
 use super::journal::JournalProgress;
+use super::tenants::TenantSignals;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::client::request;
@@ -68,6 +69,7 @@ pub struct Context {
     pub backups: Arc<parking_lot::Mutex<BackupIndex>>,
     pub history: Arc<History>,
     pub journal: Arc<JournalProgress>,
+    pub tenants: Arc<TenantSignals>,
     /// The current trip of the circuit breaker.
     pub trip: Arc<parking_lot::Mutex<Option<Trip>>>,
     /// The last lookup of the deletions behind a trip.
@@ -112,6 +114,7 @@ impl Context {
             history: Arc::default(),
             store_emptied: watch::Sender::default(),
             journal: Arc::default(),
+            tenants: Arc::default(),
             trip: Arc::default(),
             accident: Arc::default(),
             recorders,

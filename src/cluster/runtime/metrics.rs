@@ -71,8 +71,7 @@ metrics! {
         /// Sites and Apps whose deletion bypassed the guard and that are not yet recreated or
         /// purged
         pub unexpected_deletes_open: Family<Kind, Gauge> = "unexpected_deletes_open",
-        /// 1 if this Alertmanager returned a valid response to the last query for an open request,
-        /// otherwise 0
+        /// 1 if this Alertmanager returned a valid response to the last query, otherwise 0
         pub alert_source_up: Family<Source, Gauge> = "alert_source_up",
         /// Unix time of the last successful reconcile
         pub last_contact: Gauge<f64, AtomicU64> = "last_contact_timestamp_seconds",
@@ -108,7 +107,6 @@ pub struct RequestCounts {
     pub states: BTreeMap<String, usize>,
     /// Closed gates of open requests, by condition and reason.
     pub gates: BTreeMap<(String, String), usize>,
-    pub open: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -258,10 +256,6 @@ impl Metrics {
             self.requests.clear();
             for (state, n) in counts.states {
                 self.requests.get_or_create(&InState { state }).set(number(n));
-            }
-            if counts.open == 0 {
-                // Alertmanager is queried only for open requests, so the last result may be stale.
-                self.alert_source_up.clear();
             }
             self.gates.clear();
             for ((gate, reason), n) in counts.gates {

@@ -21,3 +21,4 @@ mod recorders;
 pub mod schedule;
 pub mod shutdown;
 pub mod tasks;
+pub mod tenants;

@@ -1,6 +1,5 @@
 //! The observed state that a decision about a DeletionRequest is based on. Pure.
 
-pub mod alerts;
 pub mod api_backends;
 pub(crate) mod backup;
 mod disks;
@@ -9,7 +8,6 @@ pub(crate) mod erasable;
 pub mod external;
 pub mod final_snapshot;
 pub mod finalizers;
-pub mod matchers;
 mod planned;
 pub mod pods;
 pub mod purge_ledger;
@@ -23,12 +21,12 @@ use std::collections::{BTreeMap, HashMap};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Resource, ResourceExt};
 
-use self::alerts::AlertResponses;
 use self::api_backends::ApiBackend;
 use self::external::object::ExternalObject;
 use self::finalizers::WithFinalizers;
 use self::pods::PodGroup;
 use self::purge_ledger::RollingFacts;
+use crate::alerts::facts::AlertResponses;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};

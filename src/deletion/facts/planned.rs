@@ -17,6 +17,9 @@ use crate::kinds::{
     PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
 };
 
+/// The plan of a thousand tenants that are down must fit into its status.
+const MAX_OUTAGE_BYTES: usize = 60;
+
 /// Returns the entry of a Site with nothing in it.
 pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity {
     PlanEntity {
@@ -26,6 +29,7 @@ pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity 
         uid: uid.to_owned(),
         tenant: tenant.to_owned(),
         priority: Default::default(),
+        outage: None,
         namespaces: vec![],
         apps: vec![],
         site: None,
@@ -136,7 +140,13 @@ impl<'a> LiveEntity<'a> {
         all.namespaces.retain(|it| is_named(&it.name) && is_owned(&it.name));
         all.apps.retain(|app| is_named(&app.namespace) && is_owned(&app.namespace));
         let site = bare(&all.id, &all.name, &all.uid, &all.tenant);
-        PlanEntity { namespaces: all.namespaces, apps: all.apps, priority: all.priority, ..site }
+        PlanEntity {
+            namespaces: all.namespaces,
+            apps: all.apps,
+            priority: all.priority,
+            outage: all.outage,
+            ..site
+        }
     }
 
     pub(crate) fn planned(self) -> PlanEntity {
@@ -146,6 +156,7 @@ impl<'a> LiveEntity<'a> {
         disks.sort_by_key(|d| (!is_lost(d), d.claim.clone()));
         let site = self.site();
         let status = site.site.status.as_ref();
+        let outage = site.site.serving().and_then(|it| it.open_outage());
         let mut entity = PlanEntity {
             claims: count(self.claims().count()),
             unprotected: count(disks.iter().filter(|d| is_lost(d)).count()),
@@ -162,6 +173,7 @@ impl<'a> LiveEntity<'a> {
             last_backup: status.and_then(|s| s.last_backup.clone()),
             last_drill: status.and_then(|s| s.last_drill.clone()),
             priority: site.site.spec.priority,
+            outage: outage.map(|it| crate::kinds::format::displayed(&it.cause, MAX_OUTAGE_BYTES)),
             ..bare(
                 &site.site.spec.id,
                 self.meta().name.as_deref().unwrap_or_default(),

@@ -3,10 +3,10 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities, policy_gone};
+use crate::alerts::facts::{Alert, AlertResponse, TENANT_DOWN};
+use crate::alerts::matchers::{self, Matcher};
 use crate::deletion::facts::Facts;
-use crate::deletion::facts::alerts::{Alert, AlertResponse};
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::matchers::{self, Matcher};
 use crate::kinds::{
     Alerts, DeletionPolicySpec, Environment, PlanEntity, Reason, RequestState, TargetKind, Time,
 };
@@ -105,7 +105,7 @@ fn evaluate_source(input: &GateInput<'_>, alerts: &Alerts) -> Verdict {
     {
         return Verdict::closed(
             Reason::UnexpectedAlert,
-            format!("alert {} is firing{what}: {}", name(alert), describe(alert)),
+            format!("alert {} is firing{what}: {}", alert.name(), describe(alert)),
         );
     }
     if let Some(why) = invalid {
@@ -170,7 +170,7 @@ fn evaluate_source(input: &GateInput<'_>, alerts: &Alerts) -> Verdict {
         }
     }
     let is_watchdog = |a: &&Alert| {
-        name(a) == alerts.watchdog
+        a.name() == alerts.watchdog
             && matchers.scope.iter().chain(&matchers.watchdog).all(|m| m.matches(&a.labels))
     };
     let received = all.iter().filter(is_watchdog).map(|a| a.updated).max();
@@ -203,10 +203,6 @@ fn evaluate_source(input: &GateInput<'_>, alerts: &Alerts) -> Verdict {
     }
 }
 
-fn name(alert: &Alert) -> &str {
-    alert.labels.get("alertname").map_or("", String::as_str)
-}
-
 /// Describes how an alert concerns the request, as text to follow "is firing". Returns `None` if
 /// the alert does not apply.
 fn relevance(
@@ -215,7 +211,7 @@ fn relevance(
     alerts: &Alerts,
     matchers: &Matchers,
 ) -> Option<String> {
-    let name = name(alert);
+    let name = alert.name();
     let expected = input.head.expected_alerts.iter().any(|e| e == name);
     let muted = alerts.ignore_inhibited_info
         && alert.inhibited
@@ -226,7 +222,9 @@ fn relevance(
         return None;
     }
     if let Some(entity) = input.plan.entities.iter().find(|e| is_about(alert, e, input)) {
-        return Some(format!(" for {} {}", entity.kind, entity.name));
+        // The approvers have seen that outage in the plan.
+        let is_known = name == TENANT_DOWN && entity.outage.is_some();
+        return (!is_known).then(|| format!(" for {} {}", entity.kind, entity.name));
     }
     let any = &matchers.any;
     let matched = !any.is_empty() && any.iter().all(|m| m.matches(&alert.labels));

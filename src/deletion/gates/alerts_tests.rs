@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::alerts::facts::sources;
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Effect;
-use crate::deletion::facts::alerts::sources;
 use crate::deletion::tests::fixtures::*;
 use crate::kinds::{ConditionType, DeletionPolicySpec, EntityPhase};
 
@@ -24,7 +24,7 @@ fn gated(extra: Value) -> Gated {
 
 fn alert(labels: Value, age: i64) -> Alert {
     let labels = serde_json::from_value(labels).unwrap();
-    Alert { labels, updated: at(1000 - age), inhibited: false }
+    Alert { labels, started: at(0), updated: at(1000 - age), inhibited: false }
 }
 
 fn watchdog(age: i64) -> Alert {
@@ -112,6 +112,21 @@ fn alerts_for_a_site_apply_to_its_apps() {
             counts,
             "{labels}"
         );
+    }
+}
+
+#[test]
+fn our_own_alert_cancels_only_if_the_plan_did_not_show_the_outage() {
+    for (outage, name, is_open) in [
+        (None, "ReprieveTenantDown", false),
+        (Some("Service shop was deleted"), "ReprieveTenantDown", true),
+        (Some("Service shop was deleted"), "ShopErrors", false),
+    ] {
+        let mut gated = gated(json!({"matchers": ["severity=\"critical\""]}));
+        gated.plan.entities[0].outage = outage.map(str::to_owned);
+        let labels = json!({"alertname": name, "site": "a", "severity": "critical"});
+        respond(&mut gated, vec![watchdog(1), alert(labels, 1)]);
+        assert_eq!(gate(&gated).0, is_open, "{outage:?} {name}");
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
+use crate::alerts::matchers::anchored_regex;
 use crate::cluster::EventRecord;
-use crate::deletion::facts::matchers::anchored_regex;
 use crate::deletion::facts::request::{cancellation, rejections, requester, requesters};
 use crate::deletion::facts::warn_mode::{is_release_without_quorum, retires};
 use crate::deletion::facts::{Facts, count};

@@ -7,7 +7,7 @@ use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::alertmanager::Sources;
+use crate::alerts::query::Sources;
 use crate::cluster::objects::digest::RootDigest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::site_objects::live_digests;
@@ -46,7 +46,7 @@ pub(super) async fn with_cancellation<T>(
             if live.is_ok_and(|live| live.is_none_or(|live| end_requested(&live))) {
                 return "the request was cancelled, rejected or deleted";
             }
-            let alerts = sources.query_for_plan(ctx, plan.as_ref(), &facts.policies, false);
+            let alerts = super::alerts::query(sources, ctx, plan.as_ref(), &facts.policies, false);
             facts.alerts = alerts.await;
             if observed_cancelling_alert(facts, ctx.now()).is_some() {
                 return "an unexpected alert is firing";

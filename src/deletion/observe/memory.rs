@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
-use super::alertmanager::Sources;
 use super::backup_diff::Changes;
 use super::cache::Cache;
 use super::referrers::References;
+use crate::alerts::query::Sources;
 use crate::deletion::facts::api_backends::ApiBackend;
 use crate::deletion::facts::finalizers::WithFinalizers;
 use crate::kinds::Inventory;

@@ -1,8 +1,7 @@
 //! Reads a request, its entities and the inputs of its gates. Every fact that an irreversible step
 //! depends on is read live.
 
-mod alert_credentials;
-mod alertmanager;
+mod alerts;
 mod api_backends;
 mod apps;
 mod archive;
@@ -125,14 +124,14 @@ pub(crate) async fn observe(
     }
     let plan = status.plan.as_ref();
     if !state.is_final() && !ends {
-        facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, false).await;
+        facts.alerts = alerts::query(&memory.sources, ctx, plan, &facts.policies, false).await;
         compare(ctx, store, memory, &mut facts, next).await;
         // After the slow reads, so that little time passes between the check of a mark and the
         // DELETE.
         external::read(ctx, memory, &mut facts).await;
         let begins = |e| facts.live(e).is_some_and(|live| !live.has_started(e));
         if next.is_some_and(begins) {
-            facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, true).await;
+            facts.alerts = alerts::query(&memory.sources, ctx, plan, &facts.policies, true).await;
         }
     }
     if facts.policies.values().any(|p| p.spec.backup.drilled_within_seconds.is_some())
@@ -181,7 +180,7 @@ async fn observe_erasure(
         facts.policies = read_policies(ctx, facts.sites.values(), names).await?;
         facts.guard = observe_guard(ctx, &probe_targets(&facts.request, &facts.sites, &[])).await?;
         let (plan, is_due) = (status.plan.as_ref(), status.state == Some(RequestState::Purging));
-        facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, is_due).await;
+        facts.alerts = alerts::query(&memory.sources, ctx, plan, &facts.policies, is_due).await;
     }
     facts.api_time = api_server_time(&ctx.client).await?;
     if status.state == Some(RequestState::Purging) {

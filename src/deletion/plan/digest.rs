@@ -37,6 +37,7 @@ fn leaf(entity: &PlanEntity) -> Value {
         uid,
         tenant,
         priority: _,
+        outage: _,
         namespaces,
         apps,
         site,

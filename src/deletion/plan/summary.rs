@@ -109,6 +109,11 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
         more => format!(" and {more} more"),
     };
     let mut warnings = vec![];
+    let down: Vec<_> = entities.iter().filter_map(|e| Some((e, e.outage.as_ref()?))).collect();
+    if let Some((first, cause)) = down.first() {
+        let others = more(down.len());
+        warnings.push(format!("the tenant of {} is down already ({cause}){others}", first.name));
+    }
     let lost = external(entities, false);
     if !lost.is_empty() {
         warnings.push(format!(

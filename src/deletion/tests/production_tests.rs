@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::fixtures::*;
 use super::simulator::{Crash, Simulator};
-use crate::deletion::facts::alerts::{Alert, AlertResponse};
+use crate::alerts::facts::{Alert, AlertResponse};
 use crate::kinds::{ConditionType, DeletionPolicySpec, RequestState, Time};
 
 const HOUR: i64 = 3600;
@@ -33,6 +33,7 @@ fn reconcile(sim: &mut Simulator, name: Option<&str>) {
     let updated = at(sim.time);
     let alert = |labels| Alert {
         labels: serde_json::from_value(labels).unwrap(),
+        started: updated,
         updated,
         inhibited: false,
     };

@@ -3,7 +3,7 @@
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::kinds::{FleetHealth, names};
+use crate::kinds::names;
 
 pub(in crate::guard) const APPROVER: &str = "reprieve-approver";
 
@@ -118,12 +118,10 @@ fn policy_admin() -> ClusterRole {
     role
 }
 
-/// Rules for reading the verdicts, events, volumes and their classes, and for checking that the operator is running and the guard exists.
-fn health() -> [PolicyRule; 8] {
+/// Rules for reading events, volumes and their classes, and for checking that the operator is running and the guard exists.
+fn health() -> [PolicyRule; 7] {
     let resource_names = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
-    let verdicts = Some(vec![FleetHealth::PUBLISHED.0.to_owned()]);
     [
-        PolicyRule { resource_names: verdicts, ..rule("", &["configmaps"], &["get"]) },
         PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], &["get"]) },
         rule("admissionregistration.k8s.io", &["validatingadmissionpolicybindings"], READ),
         rule("", &["events"], READ),

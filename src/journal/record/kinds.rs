@@ -1,5 +1,5 @@
 //! Runs one watch for each kind that a Site can have, while a DeletionPolicy has a recycle bin. The circuit breaker needs
-//! only four, and the protection of CRDs only the custom kinds.
+//! only four, the verdicts only those on the path of a request, and the protection of CRDs only the custom kinds.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use crate::cluster::objects::breaker;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{API_REMOVED, Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::request_path::link_of;
 use crate::cluster::objects::transient::is_undoable_kind;
 use crate::cluster::{Loop, Result, Shutdown};
 use crate::fleet::follow;
@@ -93,11 +94,6 @@ impl Watches {
             .policy(DEFAULT_POLICY)
             .map(|it| (it.breaker().is_some(), it.protect_crds));
         let (has_breaker, protects_crds) = default.unwrap_or_default();
-        if !has_bin && !has_breaker && !protects_crds {
-            running.clear();
-            *recorder.coverage.lock() = Default::default();
-            return Ok(());
-        }
         let is_changing = crd_changed.lock().is_some_and(|at| at.elapsed() < DISCOVERY_LAG);
         let served =
             recorder.ctx.available_kinds(if is_changing { TICK } else { KINDS_MAX_AGE }).await?;
@@ -120,6 +116,7 @@ impl Watches {
             let is_counted =
                 breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind));
             if !(has_bin
+                || link_of(&kind.resource.group, &kind.resource.kind).is_some()
                 || has_breaker && is_counted
                 || protects_crds && watch::may_be_custom(kind))
             {

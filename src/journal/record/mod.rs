@@ -41,6 +41,7 @@ pub async fn run(
         coverage: Default::default(),
         queue: Default::default(),
         changes: Default::default(),
+        series: Default::default(),
         initial: Default::default(),
         to_save: Default::default(),
     });

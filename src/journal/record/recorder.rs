@@ -21,7 +21,8 @@ use crate::cluster::{Context, Result};
 use crate::fleet::Fleet;
 use crate::fleet::inventory::Inventories;
 use crate::journal::details::{Details, Writer, earliest};
-use crate::journal::facts::HELM_RELEASE;
+use crate::journal::facts::{HELM_RELEASE, Instance};
+use crate::journal::series::{Series, is_short_lived};
 use crate::kinds::{DeletionPhase, Site, Time, names};
 use crate::store::{Identity, journal};
 
@@ -33,6 +34,7 @@ pub struct Recorder {
     pub coverage: Mutex<Coverage>,
     pub queue: Mutex<Queue>,
     pub changes: Changes,
+    pub series: Mutex<Series>,
     /// The coverage that the previous leader has saved.
     pub initial: OnceCell<Coverage>,
     /// The latest coverage that is to be saved. Everything before its positions is in the store or in a gap.
@@ -66,6 +68,9 @@ impl Recorder {
             self.suspects.add(site, live, record.as_ref().map_or(self.ctx.now(), |it| it.time));
         }
         let Some(record) = record else { return };
+        if !is_own && self.ends_series_member(&record, live) {
+            return;
+        }
         if !is_own && (record.key.is_pvc() || Lifetime::of(live) == Lifetime::Lasting) {
             self.ctx.journal.flag(&record.site.name);
         }
@@ -86,6 +91,20 @@ impl Recorder {
         {
             self.add_gap(record.gap(FULL));
         }
+    }
+
+    /// Counts a deletion, and says whether it is one of many that would fill the journal.
+    fn ends_series_member(&self, record: &Record, live: &Value) -> bool {
+        let created = Instance::of(live).created;
+        if !is_short_lived(created, record.time) {
+            return false;
+        }
+
+        let mut series = self.series.lock();
+        let is_member = series.has_late(&record.key, created);
+        series.forget_ended(record.time);
+        series.add_deletion(&record.key, created, record.time);
+        is_member
     }
 
     pub fn add_gap(&self, gap: Gap) {

@@ -13,6 +13,7 @@ use super::recorder::Recorder;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::gaps::{Gap, Position};
+use crate::cluster::objects::request_path::link_of;
 use crate::cluster::{During, Pages};
 use crate::kinds::{Time, names};
 
@@ -99,6 +100,9 @@ impl Watch {
             self.recorder.add_gap(Gap::new(last.time, now, INTERRUPTED).of_kind(&self.name));
         }
         self.position(|it| (it.version, it.time) = (version, now));
+        if link_of(&self.kind.resource.group, &self.kind.resource.kind).is_some() {
+            self.recorder.ctx.tenants.disturb_all();
+        }
         self.recorded.clear();
         self.recorder.changes.known.lock().clear();
         if last.is_unused && may_be_custom(&self.kind) {
@@ -192,12 +196,14 @@ impl Watch {
             self.notice_use(live);
         }
 
+        let is_update = matches!(event, WatchEvent::Modified(_));
         let (live, is_gone) = match event {
             WatchEvent::Added(live) | WatchEvent::Modified(live) => (live, false),
             WatchEvent::Deleted(live) => (live, true),
             WatchEvent::Bookmark(it) => return Ok(Some(it.metadata.resource_version)),
             WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
         };
+        self.recorder.ctx.tenants.notice(&live, is_update);
         if self.is_unused() && self.recorder.is_of_site(&live) {
             self.position(|it| it.is_unused = false);
         }

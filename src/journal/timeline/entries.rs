@@ -184,28 +184,46 @@ pub fn without_tenant(text: &str, part: &Part, event: &Event) -> String {
     tenants.fold(words, |words, name| words.replace(&format!("-{name}-"), "-*-"))
 }
 
+/// Returns the digests of what a part has written: of whole fields, or of the single values in them.
+fn values(part: &Part, by_leaves: bool) -> BTreeSet<u32> {
+    let of_event = |event: &Event| match event.leaves.as_ref().filter(|_| by_leaves) {
+        Some(leaves) => vec![leaves.digest],
+        None => {
+            // Helm writes the checksum of each tenant's settings into the template.
+            let is_checksum = |path: &str| by_leaves && path.contains(".annotations.checksum");
+            let fields = event.fields.iter().filter(|it| !is_checksum(&it.path));
+            fields.map(|it| it.after).chain(event.likeness).collect()
+        }
+    };
+    let all =
+        BTreeSet::from_iter(part.events.iter().filter(|_| !is_restore(part)).flat_map(of_event));
+    if all.is_empty() && by_leaves { values(part, false) } else { all }
+}
+
 /// Only Sites that have got the same values are one entry, because tenants also deploy at the same
 /// time. Values that differ in each Site are joined if they are passwords, or too many for a coincidence.
 fn by_values(parts: Vec<Part>) -> Vec<Entry> {
-    let values = |part: &Part| -> BTreeSet<u32> {
-        part.events
-            .iter()
-            .filter(|_| !is_restore(part))
-            .flat_map(|it| it.fields.iter().map(|field| field.after).chain(it.likeness))
-            .collect()
+    // A list can differ between two Sites before the same edit, or only before the same result.
+    let mut known: HashMap<(bool, BTreeSet<u32>), usize> = HashMap::new();
+    let mut counts = vec![0; parts.len()];
+    let mut group_of = |(at, part): (usize, &Part)| {
+        let keys = [false, true].map(|by_leaves| (by_leaves, values(part, by_leaves)));
+        let group = keys.iter().find_map(|it| known.get(it).copied()).unwrap_or(at);
+        keys.into_iter().for_each(|key| _ = known.entry(key).or_insert(group));
+        counts[group] += 1;
+        group
     };
-    let mut counts: HashMap<_, usize> = HashMap::new();
-    parts.iter().for_each(|part| *counts.entry(values(part)).or_default() += 1);
+    let groups = Vec::from_iter(parts.iter().enumerate().map(&mut group_of));
 
     let has_secrets = parts[0]
         .events
         .iter()
         .any(|it| it.key.is("", "Secret") && it.fields.iter().any(|field| field.is_value()));
     let joins_unique =
-        has_secrets || counts.values().filter(|it| **it == 1).count() > MAX_COINCIDENCE;
+        has_secrets || counts.iter().filter(|it| **it == 1).count() > MAX_COINCIDENCE;
     let mut all: BTreeMap<_, Vec<Part>> = BTreeMap::new();
-    for part in parts {
-        all.entry(Some(values(&part)).filter(|it| counts[it] > 1 || !joins_unique))
+    for (part, group) in parts.into_iter().zip(groups) {
+        all.entry(Some(group).filter(|it| counts[*it] > 1 || !joins_unique))
             .or_default()
             .push(part);
     }

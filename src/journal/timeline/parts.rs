@@ -155,11 +155,12 @@ impl Drafts {
     /// Returns the draft that has caused a deletion.
     fn cause_of(&self, event: &Event) -> Option<usize> {
         let deleted = event.deleted.as_ref().filter(|_| !event.writer.is_reprieve())?;
-        let mut parents =
-            deleted.owners.iter().chain(&event.key.namespace).filter_map(|it| self.parents.get(it));
-        let parent = parents.find(|(_, time)| {
-            deleted.created <= Some(*time) && event.time.seconds_since(*time) <= MAX_PAUSE_SECONDS
-        });
+        let owners = deleted.owners.iter().filter_map(|it| self.parents.get(it));
+        let owners =
+            owners.filter(|(_, time)| event.time.seconds_since(*time) <= MAX_PAUSE_SECONDS);
+        // A namespace loses its Pods first, and waits for them however long they take.
+        let namespace = event.key.namespace.as_ref().and_then(|it| self.parents.get(it));
+        let parent = owners.chain(namespace).find(|(_, time)| deleted.created <= Some(*time));
         parent.map(|(index, _)| *index).or_else(|| self.writer_of(event, deleted))
     }
 
@@ -171,12 +172,31 @@ impl Drafts {
         self.all.iter().rposition(|it| it.has_deleted(event, deleted, may_prune))
     }
 
+    /// A watch that lags delivers a part of one command's deletions late, with a range instead of a time.
+    fn overlapping(&self, series: &Series, event: &Event) -> Option<usize> {
+        let late =
+            Series::Replayed { writer: Writer::Unknown, action: Action::Deleted, is_access: false };
+        let start = event.earliest.filter(|_| *series == late)?;
+        let created = event.deleted.as_ref()?.created;
+
+        let index = *self.open.get(&Series::Deletions)?;
+        let draft = &self.all[index];
+        let belongs = start <= draft.end
+            && created <= Some(draft.events[0].time)
+            && draft.last_of(&event.key).is_none();
+        belongs.then_some(index)
+    }
+
     fn open_for(&mut self, event: &Event) -> usize {
         let series = Series::of(event, self.revocations.contains(&event.hash));
         if let Some(index) =
             self.open.get(&series).filter(|it| self.all[**it].is_continued_by(event))
         {
             return *index;
+        }
+        if let Some(index) = self.overlapping(&series, event) {
+            self.open.insert(series, index);
+            return index;
         }
         self.open.insert(series, self.all.len());
         self.all.push(Draft {

@@ -115,6 +115,8 @@ fn an_entry_is_one_action() {
             "0 12",
         ),
         ("0 a deleted Key/db; 1 b deleted Key/other", "0 1"),
+        ("0 a deleted Web/x; 40 a replayed Key/db; 41 a replayed Key/tls", "012"),
+        ("-90 a deleted Web/x; 40 a replayed Key/db", "0 1"),
         (
             "0 a deleted Key/db; 1 a added Key/db undo-1; 99 b deleted Web/x undo-1; 99 a deleted Key/db undo-2",
             "0 12 3",

@@ -124,6 +124,10 @@ pub struct PlanEntity {
     /// The restore priority, 0 to 1000. Higher values are restored first. Not in the digest.
     #[serde(default)]
     pub priority: i32,
+    /// Why the tenant was down when the plan was made. The alert `ReprieveTenantDown` for it then does not cancel the
+    /// request. Not in the digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage: Option<String>,
     /// The namespaces of the entity, with their UIDs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<NamespaceRef>,

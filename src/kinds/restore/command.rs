@@ -61,6 +61,9 @@ pub(crate) enum Command<'a> {
     Explain {
         restore: &'a str,
     },
+    Timeline {
+        id: &'a str,
+    },
     /// Shows the Pods of a namespace with their events.
     Pods {
         namespace: &'a str,
@@ -113,6 +116,7 @@ impl fmt::Display for Command<'_> {
             }
             Self::Cancel { request } => format!("{PLUGIN} cancel {request}"),
             Self::Explain { restore } => format!("{PLUGIN} explain restore/{restore}"),
+            Self::Timeline { id } => of_site("timeline", id, None),
             Self::Pods { namespace } => format!("kubectl describe pods -n {namespace}"),
             Self::HelmRollback { release, revision, namespace } => {
                 format!("helm rollback {} {revision} -n {namespace}", shell_word(release))

@@ -3,19 +3,23 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::time::Time;
+
 /// The state of a tenant. The most urgent one comes first.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum HealthState {
-    /// A workload or a Service does not answer.
+    /// A request would not reach a ready Pod, or a critical alert fires.
     Down,
-    /// It answers, but has lost data or something that its Pods need.
+    /// It answers, but has lost data or something that its Pods need, or its new Pods fail.
     AtRisk,
     /// A DeletionRequest holds it.
     Held,
     /// Nothing shows whether it serves.
     Unknown,
+    /// It is declared asleep, or an autoscaler has scaled it to zero.
+    Asleep,
     /// It has ready Pods, and no known damage.
     Serving,
 }
@@ -35,6 +39,9 @@ pub struct TenantHealth {
     pub site: String,
     /// Its state.
     pub state: HealthState,
+    /// When that state began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
     /// The cause of that state.
     pub cause: String,
     /// The IDs of the entries that are suspected of it.
@@ -76,8 +83,6 @@ pub struct HealthCount {
 
 impl FleetHealth {
     const MAX_LISTED: usize = 500;
-    /// The ConfigMap in which the operator publishes the verdicts, and its key.
-    pub(crate) const PUBLISHED: (&str, &str) = ("reprieve-health", "health.v1.json");
 
     /// Summarizes these verdicts.
     pub fn of<'a>(all: impl IntoIterator<Item = &'a TenantHealth>) -> Self {
@@ -117,4 +122,10 @@ pub struct Accident {
     pub sites: Vec<String>,
     /// The command that undoes them.
     pub command: String,
+    /// The number of Sites that got an alike change and still serve. The command leaves them out.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub alike_count: i64,
+    /// The names of the first ten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alike_sites: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The timeline that a dry run of an undo reports. It has no value of any object.
+//! The timeline that a dry run of an undo reports. Of an object's values, it has only those that viewers may see.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,9 @@ pub struct Timeline {
     /// The last 50 accidents that have hurt them, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accidents: Vec<Accident>,
+    /// The last 500 outages of the period.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<TimelineOutage>,
     /// The last 50 periods that were not recorded or not read.
     pub gaps: Vec<TimelineGap>,
     /// The last 200 backups of the period, if one Site is selected.
@@ -130,9 +133,47 @@ pub struct TimelineObjects {
     /// The paths of the first ten changed fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
+    /// The first five changes of images, replicas, ports, selectors, hosts and references.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<ChangedValue>,
     /// True if there are more names or fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
+}
+
+/// The old and the new value of a field.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedValue {
+    /// The end of the field's path. Example: `port.number`.
+    pub field: String,
+    /// The value before the change. Unset if the field is new.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old: Option<String>,
+    /// The value after the change. Unset if the field was removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new: Option<String>,
+}
+
+impl std::fmt::Display for ChangedValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [old, new] = [&self.old, &self.new].map(|it| it.as_deref().unwrap_or("none"));
+        write!(f, "{} {old} → {new}", self.field)
+    }
+}
+
+/// A period in which a tenant was down.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TimelineOutage {
+    /// The name of the Site.
+    pub site: String,
+    /// Its start.
+    pub start_time: Time,
+    /// Its end. Unset while it lasts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end_time: Option<Time>,
+    /// The beginning of its first cause.
+    pub cause: String,
 }
 
 /// A period for which the timeline may lack events.

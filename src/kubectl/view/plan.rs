@@ -131,6 +131,11 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
             all.push(format!("{what}: {}", listed(&names, MAX_LISTED)));
         }
     };
+    let outage = |entity: &PlanEntity| {
+        let cause = crate::cli::text::printable(entity.outage.as_ref()?);
+        Some(format!("{} ({cause})", entity.name))
+    };
+    warn("These tenants are down already", entities.iter().filter_map(outage).collect());
     let collect = |part: fn(&PlanEntity) -> &[String]| {
         entities.iter().flat_map(|entity| part(entity).iter().cloned()).collect::<Vec<_>>()
     };

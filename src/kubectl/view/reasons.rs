@@ -31,6 +31,8 @@ pub fn reasons(kind: &str, name: &str, object: &Value, is_hurt: bool, reader: &R
     for condition in &conditions {
         // Skip gates that only wait for an earlier gate, and repeated messages.
         if is_healthy(condition)
+            // The verdict follows with its command.
+            || condition.type_ == "Serving"
             || ended && condition.type_ != "Succeeded"
             || condition.reason == "WaitingForEarlierGate"
             || shown.contains(&&*condition.message)

@@ -160,7 +160,7 @@ pub fn rows(status: &RestoreStatus, recovered: &[Recovered], reader: &Reader) ->
     });
     match screen::rows(&Vec::from_iter(groups), MAX_ROWS) {
         rows if rows.is_empty() => String::new(),
-        rows => screen::table(reader, &["SITE", "STATE", "RESULT"], rows),
+        rows => screen::wrapping_table(reader, &["SITE", "STATE", "RESULT"], rows),
     }
 }
 

@@ -31,6 +31,10 @@ pub fn names(all: &[String], count: usize, limit: usize) -> String {
 
 /// Breaks a text between words, but never inside backticks.
 pub fn wrapped(prefix: &str, text: &str) -> String {
+    lines(prefix, text, WIDTH).join("\n") + "\n"
+}
+
+fn lines(prefix: &str, text: &str, limit: usize) -> Vec<String> {
     let indent = " ".repeat(width(prefix));
     let mut lines = vec![prefix.to_owned()];
     let mut is_quoted = false;
@@ -38,22 +42,36 @@ pub fn wrapped(prefix: &str, text: &str) -> String {
         let line = lines.last_mut().expect("there is a first line");
         if width(line) == indent.len() {
             line.push_str(word);
-        } else if is_quoted || width(line) + 1 + width(word) <= WIDTH {
+        } else if is_quoted || width(line) + 1 + width(word) <= limit {
             line.extend([" ", word]);
         } else {
             lines.push(format!("{indent}{word}"));
         }
         is_quoted ^= word.matches('`').count() % 2 == 1;
     }
-    lines.join("\n") + "\n"
+    lines
 }
 
 /// Cuts the last column to the width of the screen.
-pub fn table(reader: &Reader, head: &[&str], mut rows: Vec<Vec<String>>) -> String {
+pub fn table(reader: &Reader, head: &[&str], rows: Vec<Vec<String>>) -> String {
+    fitted(reader, head, rows, cut)
+}
+
+/// Wraps the last column instead.
+pub fn wrapping_table(reader: &Reader, head: &[&str], rows: Vec<Vec<String>>) -> String {
+    fitted(reader, head, rows, |text, limit| lines("", text, limit).join("\n"))
+}
+
+fn fitted(
+    reader: &Reader,
+    head: &[&str],
+    mut rows: Vec<Vec<String>>,
+    fit: fn(&str, usize) -> String,
+) -> String {
     let widest = |at: usize| rows.iter().map(|it| width(&it[at])).fold(width(head[at]), usize::max);
     let taken: usize = (0..head.len() - 1).map(|at| widest(at) + 2).sum();
     for last in rows.iter_mut().filter_map(|it| it.last_mut()) {
-        *last = cut(last, WIDTH.saturating_sub(taken).max(20));
+        *last = fit(last, WIDTH.saturating_sub(taken).max(20));
     }
     reader.table(head, rows)
 }

@@ -21,7 +21,14 @@ fn verdict(number: usize, site: &str) -> TenantHealth {
         _ => (HealthState::Serving, ""),
     };
     let entries = Vec::from_iter(state.is_trouble().then(|| "00000010".to_owned()));
-    TenantHealth { site: site.to_owned(), cause: cause.to_owned(), next_step: None, state, entries }
+    TenantHealth {
+        site: site.to_owned(),
+        cause: cause.to_owned(),
+        next_step: None,
+        since: None,
+        state,
+        entries,
+    }
 }
 
 #[track_caller]

@@ -7,10 +7,11 @@ use super::reader::Reader;
 use super::screen::{self, Alike, Task};
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Accident, FleetHealth, HealthState, TenantHealth, Timeline};
+use crate::kinds::{Accident, FleetHealth, HealthState, TenantHealth, Time, Timeline};
 
 const MAX_ROWS: usize = 10;
 const MAX_TASKS: usize = 8;
+const ALIKE_WIDTH: usize = 40;
 
 pub fn word(state: HealthState) -> &'static str {
     match state {
@@ -18,6 +19,7 @@ pub fn word(state: HealthState) -> &'static str {
         HealthState::AtRisk => "at risk",
         HealthState::Held => "held",
         HealthState::Unknown => "unknown",
+        HealthState::Asleep => "asleep",
         HealthState::Serving => "serving",
     }
 }
@@ -40,15 +42,21 @@ pub fn task_of(tenant: &TenantHealth) -> Option<Task> {
 
 /// Returns one task for each accident, and then those of the tenants that no accident covers.
 pub fn tasks(health: &FleetHealth, accidents: &[Accident]) -> Vec<Task> {
-    let of_accidents = accidents.iter().map(|it| Task {
-        sites: it.sites.clone(),
-        count: it.site_count as usize,
-        text: match it.entries.len() {
+    let of_accidents = accidents.iter().map(|it| {
+        let text = match it.entries.len() {
             1 => "if this entry is the cause, undo it",
             _ => "if these entries are the cause, undo them together",
+        };
+        let alike = screen::names(&it.alike_sites, it.alike_count as usize, ALIKE_WIDTH);
+        Task {
+            sites: it.sites.clone(),
+            count: it.site_count as usize,
+            text: match it.alike_count {
+                0 => text.to_owned(),
+                _ => format!("{text}. Left out, because they serve after an alike change: {alike}"),
+            },
+            commands: vec![it.command.clone()],
         }
-        .to_owned(),
-        commands: vec![it.command.clone()],
     });
 
     let covered: HashSet<_> = accidents.iter().flat_map(|it| &it.entries).collect();
@@ -59,10 +67,10 @@ pub fn tasks(health: &FleetHealth, accidents: &[Accident]) -> Vec<Task> {
 }
 
 /// Returns the tenants in trouble by their state and cause, the most urgent first.
-pub fn groups(health: &FleetHealth) -> Vec<Alike> {
-    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+pub fn groups(health: &FleetHealth, clock: impl Fn(Time) -> String) -> Vec<Alike> {
+    let mut all: BTreeMap<_, Vec<&TenantHealth>> = BTreeMap::new();
     for it in health.in_trouble() {
-        all.entry((it.state, &it.cause)).or_default().push(it.site.clone());
+        all.entry((it.state, &it.cause)).or_default().push(it);
     }
 
     // Those beyond the list probably share the cause of the last one.
@@ -71,11 +79,18 @@ pub fn groups(health: &FleetHealth) -> Vec<Alike> {
         let listed = health.tenants.iter().filter(|it| it.state == state).count();
         (health.count(|it| it == state) as usize).saturating_sub(listed)
     };
-    let group = |(key @ (state, cause), sites): ((_, &String), Vec<_>)| Alike {
-        count: sites.len() + if last == Some(key) { unlisted(state) } else { 0 },
-        needs_attention: true,
-        cells: vec![word(state).to_owned(), cause.clone()],
-        sites,
+    let group = |(key @ (state, cause), tenants): ((_, &String), Vec<&TenantHealth>)| {
+        let since = tenants.iter().filter_map(|it| it.since).min();
+        Alike {
+            count: tenants.len() + if last == Some(key) { unlisted(state) } else { 0 },
+            needs_attention: true,
+            cells: vec![
+                word(state).to_owned(),
+                since.map(&clock).unwrap_or_default(),
+                cause.clone(),
+            ],
+            sites: tenants.iter().map(|it| it.site.clone()).collect(),
+        }
     };
     all.into_iter().map(group).collect()
 }
@@ -86,9 +101,9 @@ pub fn render(health: &FleetHealth, accidents: &[Accident], more: &str, reader: 
         return String::new();
     }
     let mut text = summary(health) + ".\n";
-    let rows = screen::rows(&groups(health), MAX_ROWS);
+    let rows = screen::rows(&groups(health, |it| reader.short_time(it)), MAX_ROWS);
     if !rows.is_empty() {
-        text += &screen::table(reader, &["SITE", "STATE", "CAUSE"], rows);
+        text += &screen::wrapping_table(reader, &["SITE", "STATE", "SINCE", "CAUSE"], rows);
     }
 
     let mut tasks = tasks(health, accidents);
@@ -113,13 +128,15 @@ pub fn of_fleet(health: Result<&FleetHealth, &String>, reader: &Reader) -> Strin
 }
 
 /// For `explain`.
-pub fn of_site(tenant: &TenantHealth) -> String {
+pub fn of_site(tenant: &TenantHealth, reader: &Reader) -> String {
     let cause = Some(&tenant.cause).filter(|it| !it.is_empty()).map(|it| format!(": {it}"));
     let verdict = match tenant.state {
         HealthState::Unknown => "It is unknown whether the tenant serves".to_owned(),
         state => format!("The tenant is {}", word(state)),
     };
-    screen::wrapped("", &format!("{verdict}{}.", cause.unwrap_or_default()))
+    let since = tenant.since.map(|it| format!(" That began {}.", reader.ago(it)));
+    let since = since.unwrap_or_default();
+    screen::wrapped("", &format!("{verdict}{}.{since}", cause.unwrap_or_default()))
         + &screen::numbered(&Vec::from_iter(task_of(tenant)))
 }
 

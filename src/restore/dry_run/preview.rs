@@ -19,12 +19,12 @@ use crate::restore::action::decide::{decide, is_deleting};
 use crate::restore::action::facts::{Place, Subject};
 use crate::restore::action::rules::Sites;
 use crate::restore::archive::{DesiredObject, Plan};
-use crate::restore::gate::observe::tenant;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::owners::resolve_external;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
+use crate::restore::serving::survey;
 use crate::restore::site::actions::Planner;
 use crate::restore::site::added::Reverts;
 use crate::restore::site::app::restrict_to_app;
@@ -263,10 +263,14 @@ async fn report_verdict(
     let permit = context.admit(job, site, &proposal).await?;
 
     let swaps = planner.next_swap().await?.values().any(Result::is_ok);
-    let is_interrupted =
-        permit.interrupts || swaps && tenant(&context.cluster, site, &[]).await?.serves();
-    tally.interrupted_sites += i64::from(is_interrupted);
-    tally.reduced_sites += i64::from(permit.takes_objects);
+    let removes = !proposal.removals.is_empty();
+    let mut serves = false;
+    if removes || swaps && !permit.interrupts {
+        let surveys = Box::pin(survey(&context.cluster, &[site])).await?;
+        serves = surveys.values().any(|it| it.serves());
+    }
+    tally.interrupted_sites += i64::from(permit.interrupts || swaps && serves);
+    tally.reduced_sites += i64::from(removes && serves);
     Ok(())
 }
 

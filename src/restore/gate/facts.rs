@@ -29,10 +29,6 @@ impl Tenant {
             .values()
             .filter(move |it| it.role == role && (!it.is_deleting || role == Role::Claim))
     }
-
-    pub fn serves(&self) -> bool {
-        self.all(Role::Workload).any(|it| it.has_ready_pod)
-    }
 }
 
 #[derive(Clone, Debug, Default)]

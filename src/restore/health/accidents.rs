@@ -31,12 +31,17 @@ fn deeds(entry: &Entry) -> Deeds {
     all
 }
 
-/// Tenants differ a little, so most of the deeds are enough.
-fn are_alike((one, its): &(&Entry, Deeds), (other, others): &(&Entry, Deeds)) -> bool {
+/// Tenants differ a little, so most of the deeds are enough. A script that was stopped halfway has done only some.
+fn are_alike(
+    (one, its): &(&Entry, Deeds),
+    (other, others): &(&Entry, Deeds),
+    are_suspects: bool,
+) -> bool {
     let pause = other.start().seconds_since(one.end()).max(one.start().seconds_since(other.end()));
+    let is_part = are_suspects && (its.is_subset(others) || others.is_subset(its));
     one.writer() == other.writer()
         && pause <= MAX_PAUSE_SECONDS
-        && 2 * its.intersection(others).count() > its.union(others).count()
+        && (is_part || 2 * its.intersection(others).count() > its.union(others).count())
 }
 
 /// `entries` are in the order of time. With `names_sites`, only some Sites were read.
@@ -56,7 +61,10 @@ pub fn find(
         return vec![];
     }
 
-    let open = entries.iter().filter(|it| is_destructive(it) && it.events().any(is_open));
+    let is_suspect = |entry: &Entry| companions.contains_key(&entry.id());
+    let open = entries
+        .iter()
+        .filter(|it| is_suspect(it) || is_destructive(it) && it.events().any(is_open));
     let all = Vec::from_iter(open.map(|it| (it, deeds(it))));
     let positions: HashMap<_, _> = all.iter().enumerate().map(|(at, it)| (it.0.id(), at)).collect();
     // Only entries that share a deed can be alike.
@@ -67,7 +75,7 @@ pub fn find(
 
     let mut accidents = vec![];
     let mut taken = BTreeSet::new();
-    let seeds = (0..all.len()).rev().filter(|at| companions.contains_key(&all[*at].0.id()));
+    let seeds = (0..all.len()).rev().filter(|at| is_suspect(all[*at].0));
     for seed in seeds {
         let mut members = BTreeSet::new();
         let mut pending = vec![seed];
@@ -80,8 +88,9 @@ pub fn find(
             pending.extend(of_tenants.filter_map(|id| positions.get(id)));
 
             let near: BTreeSet<_> = all[at].1.iter().flat_map(|it| &by_deed[it]).copied().collect();
-            let alike =
-                Vec::from_iter(near.into_iter().filter(|it| are_alike(&all[at], &all[*it])));
+            let alike = Vec::from_iter(near.into_iter().filter(|it| {
+                are_alike(&all[at], &all[*it], is_suspect(all[at].0) && is_suspect(all[*it].0))
+            }));
             for other in alike.into_iter().chain([at]) {
                 // Each entry is found once, so that a script over the whole fleet stays linear.
                 all[other]
@@ -108,17 +117,20 @@ fn describe(
     refusals: &Refusals,
     names_sites: bool,
 ) -> Option<Accident> {
-    let state = |part: &Part| verdicts.get(&part.site.name).map(|it| it.health.state);
+    let state = |part: &Part| verdicts.get(&part.site.name).map(|it| it.serving.state);
     let is_hurt = |part: &Part| state(part).is_some_and(|it| it < HealthState::Held);
-    let open =
-        || entries.iter().flat_map(|it| &it.parts).filter(|it| it.events.iter().any(is_open));
+    let is_in_effect = |part: &Part| part.events.iter().any(|it| !it.is_undone && !it.is_routine);
 
-    // An outage of a few tenants after a change to many is no reason to write to the others.
-    let has_evidence = entries.iter().any(|entry| {
+    // A guess never writes to a tenant that serves, or to one whose trouble it does not explain.
+    let is_proven = entries.iter().any(|entry| {
         let mut own = entry.parts.iter().filter_map(|it| verdicts.get(&it.site.name));
-        own.any(|it| !it.is_guess && it.suspects.contains(&entry.id()))
+        own.any(|it| it.proven.contains(&entry.id()))
     });
-    let is_general = has_evidence || 2 * open().filter(|it| is_hurt(it)).count() > open().count();
+    let ids = BTreeSet::from_iter(entries.iter().map(|it| it.id()));
+    let suspects_it = |part: &Part| {
+        let verdict = verdicts.get(&part.site.name);
+        verdict.is_some_and(|it| it.suspects.iter().any(|id| ids.contains(id)))
+    };
 
     // A tenant whose changed workloads have rolled out, or rest, shows no harm.
     let is_exposed = |part: &Part| {
@@ -131,8 +143,14 @@ fn describe(
                     .all(|it| it.action != Action::Changed || it.key.group != "apps"))
     };
     let is_hit = |part: &&Part| {
-        part.events.iter().any(is_open) && (is_hurt(part) || is_general && is_exposed(part))
+        is_in_effect(part)
+            && (suspects_it(part) || is_proven && (is_hurt(part) || is_exposed(part)))
     };
+    let others =
+        entries.iter().flat_map(|it| &it.parts).filter(|it| is_in_effect(it) && !is_hit(it));
+    let serving = others.filter(|it| state(it) == Some(HealthState::Serving));
+    let mut alike = BTreeSet::from_iter(serving.map(|it| &it.site.name));
+
     let entries = Vec::from_iter(
         entries.iter().copied().filter(|it| it.parts.iter().any(|part| is_hit(&part))),
     );
@@ -144,7 +162,11 @@ fn describe(
     let named = Vec::from_iter(sites.values().copied().filter(|_| names_sites || spares_some));
     let removes = parts().filter(is_hit).all(|it| !refusals.contains_key(&it.first().hash));
 
+    alike.retain(|it| !sites.contains_key(it));
+
     (!entries.is_empty()).then(|| Accident {
+        alike_count: alike.len() as i64,
+        alike_sites: alike.iter().take(MAX_NAMED).map(|it| (*it).clone()).collect(),
         entries: entries.iter().map(|it| it.id().to_string()).collect(),
         site_count: sites.len() as i64,
         sites: sites.keys().take(MAX_NAMED).map(|it| (*it).clone()).collect(),

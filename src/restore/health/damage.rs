@@ -1,6 +1,7 @@
 //! Finds what a tenant has lost although it may still answer. Each rule must let an ordinary clean-up pass. Pure.
 
 use super::facts::{Facts, Open, held_for, is_not_ready_for};
+use super::history;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::journal::details::Writer;
@@ -8,6 +9,7 @@ use crate::journal::timeline::parts::MAX_PAUSE_SECONDS;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{Command, HealthState, NextStep, Reason, TimelineAction as Action};
 use crate::restore::gate::decide::service::selects;
+use crate::restore::serving::facts::Symptom;
 use crate::store::CatalogueEntry;
 
 /// A release that renames a PVC makes its writes within this time.
@@ -60,14 +62,20 @@ pub fn name_of(facts: &Facts<'_>, key: &ObjectKey) -> String {
 /// The worst comes first.
 pub fn find<'a>(facts: &Facts<'a>) -> Vec<Damage<'a>> {
     let mut all = Vec::from_iter(lost_namespace(facts));
-    all.extend(facts.open(Action::Deleted).filter_map(|it| lost_service(facts, it)));
-    all.extend(facts.open(Action::Deleted).filter_map(|it| lost_workload(facts, it)));
+    let woke = history::wake_time(facts, true);
+    let is_missed = |it: &Open<'_>| !facts.site.spec.asleep && Some(it.event.time) > woke;
+    let deletions = || facts.open(Action::Deleted).filter(is_missed);
+    all.extend(deletions().filter_map(|it| lost_service(facts, it)));
+    all.extend(deletions().filter_map(|it| lost_workload(facts, it)));
     for claim in facts.tenant.all(Role::Claim) {
         if let Some(user) = facts.running().find(|it| it.runs_on(&claim.key)) {
             all.extend(terminating(facts, claim).or_else(|| new_disk(facts, claim, user)));
         }
     }
-    let missing = facts.missing.iter().filter_map(|key| facts.last_deletion(key));
+    let missing = facts.survey.problems.iter().filter_map(|it| match &it.symptom {
+        Symptom::Missing(need) if need.key.is_none() => facts.last_deletion(&need.object),
+        _ => None,
+    });
     all.extend(missing.map(|it| Damage::of_deletion(facts, HealthState::AtRisk, it)));
     all.extend(lost_files(facts).into_iter().chain(unfinished_restore(facts)));
 

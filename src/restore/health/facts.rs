@@ -1,7 +1,5 @@
 //! What is known about one tenant when it gets its verdict. Pure.
 
-use std::collections::BTreeSet;
-
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::journal::timeline::entries::Entry;
@@ -22,23 +20,21 @@ const RECENT_SECONDS: i64 = 86_400;
 pub struct Facts<'a> {
     pub site: &'a Site,
     pub survey: &'a Survey,
-    /// Whether the journal would have its deletions.
-    pub is_recorded: bool,
     /// Whether it may have damage that could not be read.
     pub is_unread: bool,
     /// Its own parts of the entries, oldest first.
     pub parts: &'a [(&'a Entry, &'a Part)],
     /// It is read only if [`Self::needs_tenant`].
     pub tenant: &'a Tenant,
-    /// Those of the [`Self::deleted_needs`] that do not exist.
-    pub missing: &'a BTreeSet<ObjectKey>,
     /// Oldest first. They are read only if no entry explains a loss or an outage.
     pub backups: &'a [CatalogueEntry],
     pub refusals: &'a Refusals,
+    /// When its new state was first seen, if that is being confirmed.
+    pub first_seen: Option<Time>,
     pub now: Time,
 }
 
-/// An event of another writer that is still in effect.
+/// An event that is still in effect.
 #[derive(Clone, Copy)]
 pub struct Open<'a> {
     pub entry: &'a Entry,
@@ -64,20 +60,30 @@ fn has_binned_volume(site: &Site) -> bool {
     site.status.iter().any(|it| it.conditions.is_true(ConditionType::VolumesInBin))
 }
 
+/// Whether a Site without any verdict has no workload, although it has a backup.
+pub fn may_be_emptied(site: &Site, survey: &Survey) -> bool {
+    let has_backup = site.status.iter().any(|it| it.last_backup.is_some());
+    site.serving().is_none() && survey.reach.is_none() && has_backup
+}
+
 /// Whether the cluster alone suggests that the Site's journal has an accident.
 pub fn has_symptom(site: &Site, survey: &Survey) -> bool {
     let reasons = [Reason::ClaimTerminating, Reason::NamespaceLost, Reason::NamespaceTerminating];
-    survey.outages().next().is_some()
+    survey.harms().chain(survey.outages()).next().is_some()
+        || may_be_emptied(site, survey)
         || is_not_ready_for(site, &reasons)
         || held_for(site, Reason::VolumeLost).next().is_some()
 }
 
 impl<'a> Facts<'a> {
-    pub fn open(&self, action: Action) -> impl DoubleEndedIterator<Item = Open<'a>> + use<'a> {
-        let all = self.parts.iter().flat_map(|&(entry, part)| {
+    pub fn events(&self) -> impl DoubleEndedIterator<Item = Open<'a>> + use<'a> {
+        self.parts.iter().flat_map(|&(entry, part)| {
             part.events.iter().map(move |event| Open { entry, part, event })
-        });
-        all.filter(move |it| it.event.action == action && is_open(it.event))
+        })
+    }
+
+    pub fn open(&self, action: Action) -> impl DoubleEndedIterator<Item = Open<'a>> + use<'a> {
+        self.events().filter(move |it| it.event.action == action && is_open(it.event))
     }
 
     pub fn last_deletion(&self, key: &ObjectKey) -> Option<Open<'a>> {
@@ -102,13 +108,5 @@ impl<'a> Facts<'a> {
         has_symptom(self.site, self.survey)
             || self.open(Action::Deleted).next().is_some()
             || self.open(Action::Added).any(|it| it.event.key.is_pvc())
-    }
-
-    /// Returns the deleted objects without which a Pod cannot start. They may have come back unseen.
-    pub fn deleted_needs(&self) -> BTreeSet<&'a ObjectKey> {
-        let needed: BTreeSet<_> =
-            self.running().flat_map(|it| it.uses.difference(&it.optional)).collect();
-        let deleted = self.open(Action::Deleted).map(|it| &it.event.key);
-        deleted.filter(|key| needed.contains(key) && !key.is("", "Service")).collect()
     }
 }

@@ -1,26 +1,27 @@
 //! Reads what the verdicts need beyond the survey, but only for the Sites that may be in trouble.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
 
 use kube::ResourceExt;
 
-use super::decide::{Verdict, needs_backups, verdict};
-use super::facts::{Facts, has_symptom};
+use super::decide::{Verdict, has_workloads, needs_backups, verdict};
+use super::facts::{Facts, has_symptom, may_be_emptied};
 use crate::cluster::Context;
 use crate::journal::timeline::entries::Entry;
-use crate::kinds::Site;
+use crate::kinds::{Reach, Site, Time};
 use crate::restore::gate::facts::Tenant;
 use crate::restore::gate::observe::tenants;
 use crate::restore::serving::facts::Survey;
+use crate::restore::serving::memory::recall;
 use crate::restore::timeline::describe::Refusals;
 use crate::restore::timeline::proposal::may_harm;
 use crate::restore::timeline::refusals;
 use crate::restore::undo::fleet::Undo;
+use crate::store::CatalogueEntry;
 
 /// The workloads of this many Sites are in memory together.
 const MAX_SITES: usize = 1000;
-/// A tenant that lacks this many objects has its verdict.
-const MAX_MISSING: usize = 10;
 const MAX_CATALOGUES: usize = 200;
 
 pub type Surveys = BTreeMap<String, Survey>;
@@ -35,11 +36,17 @@ pub struct Judged {
 /// Returns the Sites whose journal may have an accident, so that the others need not be read.
 pub fn suspicious<'a>(ctx: &Context, sites: &[&'a Site], surveys: &Surveys) -> Vec<&'a Site> {
     let flagged = ctx.journal.flagged_sites();
-    let is_suspicious = |site: &&Site| {
-        let name = site.name_any();
-        flagged.contains_key(&name) || surveys.get(&name).is_some_and(|it| has_symptom(site, it))
+    let is_wanted = |site: &&Site| {
+        surveys.get(&site.name_any()).is_some_and(|it| is_suspicious(site, it, &flagged))
     };
-    sites.iter().copied().filter(is_suspicious).collect()
+    sites.iter().copied().filter(is_wanted).collect()
+}
+
+/// Only the journal shows some damage, and a new leader does not see its events again.
+fn is_suspicious(site: &Site, survey: &Survey, flagged: &HashMap<String, Instant>) -> bool {
+    flagged.contains_key(&site.name_any())
+        || site.serving().is_some_and(|it| !it.entries.is_empty())
+        || has_symptom(site, survey)
 }
 
 /// `undo` is unset if the journal cannot be read. With `checks_all`, the gate is asked about every entry.
@@ -48,6 +55,7 @@ pub async fn judge(
     undo: Option<&Undo<'_>>,
     (sites, surveys): (&[&Site], &Surveys),
     entries: &[Entry],
+    first_seen: &HashMap<&str, Time>,
     checks_all: bool,
 ) -> Judged {
     let mut by_site: HashMap<_, Vec<_>> = HashMap::new();
@@ -61,17 +69,17 @@ pub async fn judge(
     );
 
     let flagged = ctx.journal.flagged_sites();
-    let (idle, empty, none, passed) = Default::default();
+    let (idle, empty, passed) = Default::default();
     let facts_of = |site| {
         let name = ResourceExt::name_any(site);
+        let survey = surveys.get(&name).unwrap_or(&idle);
         Facts {
             site,
-            survey: surveys.get(&name).unwrap_or(&idle),
-            is_recorded: undo.is_some_and(|it| it.has_bin(site)),
-            is_unread: undo.is_none() && flagged.contains_key(&name),
+            survey,
+            is_unread: undo.is_none() && is_suspicious(site, survey, &flagged),
+            first_seen: first_seen.get(&*name).copied(),
             parts: by_site.get(&name).map_or(&[], Vec::as_slice),
             tenant: &empty,
-            missing: &none,
             backups: &[],
             refusals: &passed,
             now: ctx.now(),
@@ -105,25 +113,28 @@ pub async fn judge(
             let facts = Facts { tenant, ..facts_of(site) };
             judged.refusals.extend(refusals::of_site(&name, tenant, facts.parts));
 
-            let mut missing = BTreeSet::new();
-            for key in facts.deleted_needs().into_iter().take(MAX_MISSING) {
-                let is_there = ctx.read_object(key).await.is_ok_and(|it| it.is_some());
-                missing.extend((!is_there).then(|| key.clone()));
-            }
-            let facts = Facts { missing: &missing, refusals: &judged.refusals, ..facts };
+            let facts = Facts { refusals: &judged.refusals, ..facts };
             let mut result = verdict(&facts);
 
-            let is_needed = needs_backups(&facts, &result) && catalogues < MAX_CATALOGUES;
+            let is_emptied = may_be_emptied(site, facts.survey);
+            let is_needed =
+                is_emptied || needs_backups(&facts, &result) && catalogues < MAX_CATALOGUES;
             if let Some(undo) = undo.filter(|_| is_needed) {
                 catalogues += 1;
                 let backups = &undo.backups_of(site).await.unwrap_or_default();
-                result = verdict(&Facts { backups, ..facts });
+                let mut survey = facts.survey.clone();
+                if is_emptied
+                    && CatalogueEntry::newest(backups.iter(), None).is_some_and(has_workloads)
+                {
+                    survey = recall(site, survey, Some(Reach::Workload), None, facts.now);
+                }
+                result = verdict(&Facts { backups, survey: &survey, ..facts });
             }
             judged.verdicts.insert(name, result);
         }
     }
 
-    let in_trouble = judged.verdicts.values().filter(|it| it.health.state.is_trouble());
-    in_trouble.for_each(|it| ctx.journal.keep_flag(&it.health.site));
+    let in_trouble = judged.verdicts.iter().filter(|it| it.1.serving.state.is_trouble());
+    in_trouble.for_each(|(site, _)| ctx.journal.keep_flag(site));
     judged
 }

@@ -83,6 +83,7 @@ pub async fn reconcile(
             }
         }
     }
+    super::await_verdicts(ctx, &facts.restore, &decision.status).await;
     write_status(&api, &facts.restore, facts.restore.status.as_ref(), &decision.status, false)
         .await?;
     if let Some(event) = &decision.event {

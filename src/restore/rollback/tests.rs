@@ -20,7 +20,7 @@ use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
 use crate::restore::gate::facts::Tenant;
-use crate::restore::serving::Problem;
+use crate::restore::serving::facts::{Problem, Symptom};
 use crate::restore::volume::facts as volume;
 use crate::store::fixtures::catalogued;
 use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volumes};
@@ -205,8 +205,7 @@ impl World {
             &self.set,
         );
         let key = "StatefulSet.apps/acme/db".parse().unwrap();
-        let unready =
-            Problem { key, why: "is not ready".to_owned(), may_pass: true, is_outage: true };
+        let unready = Problem::outage(&key, Symptom::Passing, "is not ready".to_owned());
         let verified = ["Succeeded", "Verified"].map(|it| json!({"type": it, "status": "True", "reason": "Verified", "message": "", "lastTransitionTime": self.now}));
         let backup = json!({"metadata": {"name": "saved"}, "spec": {"siteRef": {"name": "acme"}}, "status": {"location": "saved", "conditions": verified}});
         Facts {

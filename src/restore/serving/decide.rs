@@ -3,12 +3,17 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::facts::{
-    Expected, Facts, Labels, MissingPods, Need, PodTree, Problem, Service, Survey, Workload,
+    Expected, Facts, Labels, MissingPods, Need, Pod, PodTree, Problem, Service, Symptom, Workload,
     path_of,
 };
+use super::start::{Failure, START_SECONDS};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
+use crate::kinds::Time;
 use crate::restore::archive::derived::ancestors;
+
+/// A controller creates the next Pod within this time.
+const CREATION_SECONDS: i64 = 20;
 
 /// Causes come before their effects.
 pub fn problems(expected: &Expected, facts: &Facts) -> Vec<Problem> {
@@ -22,18 +27,9 @@ pub fn problems(expected: &Expected, facts: &Facts) -> Vec<Problem> {
         .chain(
             needed.filter_map(|(path, _)| of_custom_resource(expected, facts, &path.parse().ok()?)),
         )
-        .chain(facts.workloads.iter().filter_map(|it| of_workload(expected, it)))
+        .chain(facts.workloads.iter().filter_map(|it| of_workload(expected, facts, it)))
         .chain(facts.unserved().filter_map(|it| of_service(expected, facts, it)))
         .collect()
-}
-
-pub fn survey_of(expected: &Expected, facts: &Facts) -> Survey {
-    let has_endpoint = !facts.endpoints.is_empty();
-    Survey {
-        problems: problems(expected, facts),
-        has_ready_pod: has_endpoint || facts.workloads.iter().any(|it| it.has_ready_pod),
-        has_endpoint,
-    }
 }
 
 /// A backup knows how many Pods were ready below each resource, so any further Pod may stay unready.
@@ -64,7 +60,7 @@ pub fn missing_pods(
 }
 
 fn outage(key: &ObjectKey, why: String) -> Problem {
-    Problem { key: key.clone(), why, may_pass: true, is_outage: true }
+    Problem::outage(key, Symptom::Passing, why)
 }
 
 /// Only its Pods count, because a restore may have written its status.
@@ -92,7 +88,7 @@ fn of_custom_resource(expected: &Expected, facts: &Facts, key: &ObjectKey) -> Op
     Some(outage(key, format!("is not ready: {why}")))
 }
 
-fn of_workload(expected: &Expected, workload: &Workload) -> Option<Problem> {
+fn of_workload(expected: &Expected, facts: &Facts, workload: &Workload) -> Option<Problem> {
     let need = expected.workloads.get(&path_of(&workload.key));
     if need.is_some() && workload.is_paused_without_pods {
         let why = "has no Pods until you resume its rollout".to_owned();
@@ -106,13 +102,71 @@ fn of_workload(expected: &Expected, workload: &Workload) -> Option<Problem> {
         .waiting_for
         .as_ref()
         .filter(|_| need.map_or(is_disturbed, |it| *it == Need::Ready))?;
-    let is_starting = expected.starting_since.is_some_and(|since| workload.created > Some(since));
-    let is_outage = !workload.has_ready_pod && !workload.is_scaled_down && !is_starting;
-    Some(Problem { is_outage, ..outage(&workload.key, format!("is not ready: {why}")) })
+    let is_outage = !workload.has_ready_pod && !workload.is_scaled_down;
+    let problem = Problem { is_outage, ..outage(&workload.key, format!("is not ready: {why}")) };
+    let Some(now) = expected.surveyed else { return Some(problem) };
+
+    Some(match failure_of(expected, facts, workload, now) {
+        Some(Failure { symptom, why, since }) => Problem { symptom, why, since, ..problem },
+        None => Problem { is_outage: false, ..problem },
+    })
 }
 
-fn of_service(expected: &Expected, facts: &Facts, service: &Service) -> Option<Problem> {
-    let problem = outage(&service.key, "had a ready endpoint, but has none now".to_owned());
+pub(super) fn is_new(expected: &Expected, workload: &Workload) -> bool {
+    expected.surveyed.is_some_and(|now| workload.created > Some(now.plus_seconds(-START_SECONDS)))
+}
+
+fn pods_of<'a>(facts: &'a Facts, workload: &Workload) -> Vec<&'a Pod> {
+    let selector = if workload.selector.is_empty() { &workload.labels } else { &workload.selector };
+    let is_its = |pod: &&Pod| {
+        pod.key.namespace == workload.key.namespace
+            && !pod.is_finished
+            && selector.iter().all(|(name, value)| pod.labels.get(name) == Some(value))
+    };
+    facts.pods.iter().filter(is_its).collect()
+}
+
+/// Returns nothing while the workload is starting or rolling out. Beside a ready Pod, only a certain failure counts.
+fn failure_of(
+    expected: &Expected,
+    facts: &Facts,
+    workload: &Workload,
+    now: Time,
+) -> Option<Failure> {
+    let pods = pods_of(facts, workload);
+    let starts = || pods.iter().filter(|it| !it.is_deleting).filter_map(|it| it.start.as_deref());
+
+    let certain = starts().filter_map(|it| it.certain_failure()).max_by_key(|it| it.since);
+    let certain = certain.or(workload.failure.as_ref());
+    if workload.is_scaled_down || workload.has_ready_pod || certain.is_some() {
+        return certain.filter(|_| !workload.is_scaled_down).cloned();
+    }
+    if !pods.is_empty() {
+        let late: Option<Vec<_>> = starts().map(|it| it.failure_at(now)).collect();
+        return late?.into_iter().max_by_key(|it| it.since).cloned();
+    }
+
+    let is_awaited = workload.status_changed > Some(now.plus_seconds(-CREATION_SECONDS));
+    (!is_awaited && !is_new(expected, workload)).then(|| Failure {
+        symptom: Symptom::Refused { by_limit: false },
+        why: "has no Pod".to_owned(),
+        since: workload.status_changed,
+    })
+}
+
+/// Whether another Service has taken over from this one, as after a release beside the old one.
+fn is_superseded(facts: &Facts, service: &Service, stopped: &Workload) -> bool {
+    let mut serving = facts.services.iter().filter(|it| facts.has_endpoint(&it.key));
+    !facts.is_routed(&service.key)
+        && serving.any(|other| {
+            let mut twins = workloads_of(facts, other).into_iter();
+            twins.any(|it| it.key.kind == "Deployment" && it.image == stopped.image)
+        })
+}
+
+pub(super) fn of_service(expected: &Expected, facts: &Facts, service: &Service) -> Option<Problem> {
+    let why = "had a ready endpoint, but has none now".to_owned();
+    let problem = Problem::outage(&service.key, Symptom::NoPods, why);
 
     let workloads = workloads_of(facts, service);
     if workloads.is_empty() {
@@ -124,26 +178,53 @@ fn of_service(expected: &Expected, facts: &Facts, service: &Service) -> Option<P
             pods.is_empty() && (expected.covers_everything || service.selector.is_empty());
         let problem =
             Problem { may_pass: !(is_missed && expected.has_removed_workloads), ..problem };
+        let problem = match expected.surveyed.filter(|_| !pods.is_empty()) {
+            Some(now) => behind_pods(problem, &pods, now),
+            None => problem,
+        };
         return (is_missed || pods.iter().any(|it| !it.is_finished)).then_some(problem);
     }
-    if workloads.iter().any(|it| !it.is_scaled_down) {
-        return Some(problem);
+    let running = Vec::from_iter(workloads.iter().filter(|it| !it.is_scaled_down));
+    if !running.is_empty() {
+        let Some(now) = expected.surveyed else { return Some(problem) };
+        // The status of a workload still counts a Pod that is shutting down.
+        if running.iter().flat_map(|it| pods_of(facts, it)).any(|it| it.waiting_for.is_none()) {
+            return Some(problem);
+        }
+        // The workload has its own problem.
+        let is_outage = running.iter().all(|it| failure_of(expected, facts, it, now).is_some());
+        return Some(Problem { is_outage, symptom: Symptom::Passing, ..problem });
     }
 
     let is_written = |key: &ObjectKey| expected.workloads.contains_key(&path_of(key));
     let stopped = workloads
         .iter()
         .find(|it| expected.covers_everything && !it.may_rest && !is_written(&it.key))?;
+    if expected.surveyed.is_some() && is_superseded(facts, service, stopped) {
+        return None;
+    }
     Some(Problem {
+        symptom: Symptom::Stopped(stopped.key.clone()),
         why: format!("{}, because {} is scaled to zero", problem.why, path_of(&stopped.key)),
         may_pass: stopped.owner.iter().any(is_written),
         ..problem
     })
 }
 
+/// Judges a Service without an endpoint by the Pods that an operator runs for it.
+fn behind_pods(problem: Problem, pods: &[&Pod], now: Time) -> Problem {
+    let live = || pods.iter().filter(|it| !it.is_deleting && !it.is_finished);
+    let starts = Vec::from_iter(live().filter_map(|it| it.start.as_deref()));
+    match starts.iter().find_map(|it| it.failure_at(now)) {
+        Some(failure) => Problem { symptom: Symptom::Failing, since: failure.since, ..problem },
+        None if starts.is_empty() && live().next().is_some() => problem,
+        None => Problem { is_outage: false, symptom: Symptom::Passing, ..problem },
+    }
+}
+
 /// Returns the workloads whose Pods a Service selects. Software adds labels such as its role to
 /// its own Pods, so a template may have only a part of the selector.
-fn workloads_of<'a>(facts: &'a Facts, service: &Service) -> Vec<&'a Workload> {
+pub(super) fn workloads_of<'a>(facts: &'a Facts, service: &Service) -> Vec<&'a Workload> {
     let fitting = || {
         facts
             .workloads

@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
+use super::links::{PodNeed, Port, Route, ServicePort, items, needs_of, ports_of};
+use super::start::{Failure, Start, failure_of};
+pub use super::symptom::Symptom;
 use crate::cluster::objects::hold_record::{OriginalState, can_be_marked};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::last_write;
+use crate::cluster::objects::outline::repository;
 use crate::cluster::objects::readiness::{is_finished, readiness, status_changed};
 use crate::cluster::objects::third_party::Controller;
 use crate::hold::operated::Operated;
 use crate::journal::facts::Instance;
-use crate::kinds::{RollbackStatus, Time};
+use crate::kinds::{Reach, RollbackStatus, Time};
 
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
@@ -27,8 +32,8 @@ pub struct Expected {
     pub restored_services: BTreeSet<ObjectKey>,
     /// Any other Service needs a ready endpoint if it has had one since this time.
     pub served_since: Option<Time>,
-    /// A workload that was created since this time is still starting.
-    pub starting_since: Option<Time>,
+    /// The time of a survey, which follows the whole path of a request, and gives a starting Pod its time.
+    pub surveyed: Option<Time>,
     /// Whether the recovery answers for all that has happened since then. Otherwise, a Service
     /// whose workloads are stopped or gone counts as switched off.
     pub covers_everything: bool,
@@ -67,6 +72,15 @@ pub struct Problem {
     pub may_pass: bool,
     /// Whether nothing answers at all, unlike during a rollout.
     pub is_outage: bool,
+    pub symptom: Symptom,
+    /// When it began, if an object says so.
+    pub since: Option<Time>,
+}
+
+impl Problem {
+    pub fn outage(key: &ObjectKey, symptom: Symptom, why: String) -> Self {
+        Self { key: key.clone(), why, may_pass: true, is_outage: true, symptom, since: None }
+    }
 }
 
 impl std::fmt::Display for Problem {
@@ -92,8 +106,10 @@ pub struct PodTree {
 
 #[derive(Default)]
 pub struct Facts {
-    /// The Services that need a ready endpoint.
     pub services: Vec<Service>,
+    pub routes: Vec<Route>,
+    /// What Pods need and the cluster lacks.
+    pub unmet: Vec<PodNeed>,
     /// The ready endpoints: their Service, and the UID of their Pod if they name one.
     pub endpoints: Vec<(ObjectKey, Option<String>)>,
     pub pods: Vec<Pod>,
@@ -111,7 +127,19 @@ impl Facts {
         let ready =
             self.endpoints.iter().filter(|(_, pod)| pod.iter().all(|it| alive.contains(it)));
         let served: HashSet<_> = ready.map(|(service, _)| service).collect();
-        self.services.iter().filter(move |it| !served.contains(&it.key))
+        self.services.iter().filter(move |it| it.has_served && !served.contains(&it.key))
+    }
+
+    pub fn service(&self, key: &ObjectKey) -> Option<&Service> {
+        self.services.iter().find(|it| it.key == *key)
+    }
+
+    pub fn is_routed(&self, service: &ObjectKey) -> bool {
+        self.routes.iter().flat_map(|it| &it.backends).any(|it| it.service == *service)
+    }
+
+    pub fn has_endpoint(&self, service: &ObjectKey) -> bool {
+        self.endpoints.iter().any(|it| it.0 == *service)
     }
 
     /// Divides the Services, Pods and workloads of a fleet among its tenants.
@@ -129,6 +157,8 @@ impl Facts {
 
         let mut all = BTreeMap::new();
         add(&mut all, self.services, |it| tenant_of(&it.key), |it| &mut it.services);
+        add(&mut all, self.routes, |it| tenant_of(&it.key), |it| &mut it.routes);
+        add(&mut all, self.unmet, |it| tenant_of(&it.object), |it| &mut it.unmet);
         add(&mut all, self.endpoints, |it| tenant_of(&it.0), |it| &mut it.endpoints);
         add(&mut all, self.pods, |it| tenant_of(&it.key), |it| &mut it.pods);
         add(&mut all, self.workloads, |it| tenant_of(&it.key), |it| &mut it.workloads);
@@ -141,12 +171,33 @@ impl Facts {
 pub struct Survey {
     pub problems: Vec<Problem>,
     pub has_ready_pod: bool,
-    pub has_endpoint: bool,
+    pub reach: Option<Reach>,
+    /// How requests have reached it before.
+    pub had: Option<Reach>,
+    /// Whether an autoscaler has scaled all its workloads to zero.
+    pub is_resting: bool,
+    /// A workload that somebody has scaled to zero, if no other one runs.
+    pub stopped: Option<ObjectKey>,
+    /// Whether a hold or a rollback has stopped one of its workloads.
+    pub has_held_workload: bool,
+    /// The Services that select nothing, and have never had a ready endpoint.
+    pub idle_services: Vec<ObjectKey>,
+    /// See [`crate::kinds::Serving::unused_links`].
+    pub unused_links: Vec<String>,
 }
 
 impl Survey {
     pub fn outages(&self) -> impl Iterator<Item = &Problem> {
         self.problems.iter().filter(|it| it.is_outage)
+    }
+
+    /// Returns the problems that waiting will not end, without their effects.
+    pub fn harms(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|it| it.symptom != Symptom::Passing)
+    }
+
+    pub fn serves(&self) -> bool {
+        self.has_ready_pod && self.outages().next().is_none()
     }
 }
 
@@ -161,6 +212,16 @@ pub struct Service {
     pub created: Option<Time>,
     /// Without a selector, its own labels suggest which Pods write its endpoints.
     pub selector: Labels,
+    pub has_selector: bool,
+    pub ports: Vec<ServicePort>,
+    pub written: Option<Time>,
+    /// Whether it is only another name, and has no endpoints.
+    pub is_alias: bool,
+    pub is_headless: bool,
+    /// Whether it has an address outside the cluster.
+    pub is_public: bool,
+    /// Whether it needs a ready endpoint, because it has had one.
+    pub has_served: bool,
 }
 
 impl Service {
@@ -172,9 +233,22 @@ impl Service {
     }
 
     pub fn of(live: &Value) -> Option<Self> {
-        let selector = live["spec"].get("selector").unwrap_or(&live["metadata"]["labels"]);
-        let key = ObjectKey::of(live).filter(|_| live["spec"]["type"] != "ExternalName")?;
-        Some(Self { key, created: Instance::of(live).created, selector: labels(selector) })
+        let spec = &live["spec"];
+        let is_alias = spec["type"] == "ExternalName";
+        let selector = spec.get("selector").unwrap_or(&live["metadata"]["labels"]);
+
+        Some(Self {
+            key: ObjectKey::of(live)?,
+            created: Instance::of(live).created,
+            selector: if is_alias { Labels::new() } else { labels(selector) },
+            has_selector: spec["selector"].is_object(),
+            ports: items(&spec["ports"]).filter_map(ServicePort::of).collect(),
+            written: last_write(live),
+            is_public: spec["type"] == "LoadBalancer" || spec["type"] == "NodePort",
+            is_headless: spec["clusterIP"] == "None",
+            has_served: !is_alias,
+            is_alias,
+        })
     }
 }
 
@@ -186,10 +260,14 @@ pub struct Pod {
     pub is_deleting: bool,
     pub is_finished: bool,
     pub waiting_for: Option<String>,
+    /// Set while it is not ready.
+    pub start: Option<Box<Start>>,
+    pub ports: Vec<Port>,
 }
 
 impl Pod {
     pub fn of(live: &Value) -> Option<Self> {
+        let waiting_for = readiness(live).waiting_for().map(str::to_owned);
         Some(Self {
             key: ObjectKey::of(live)?,
             uid: Instance::of(live).uid,
@@ -197,7 +275,9 @@ impl Pod {
             owner: Controller::of(live).map(|it| it.key),
             is_deleting: live["metadata"]["deletionTimestamp"].is_string(),
             is_finished: is_finished(live),
-            waiting_for: readiness(live).waiting_for().map(str::to_owned),
+            start: waiting_for.as_ref().map(|_| Box::new(Start::of(live))),
+            ports: ports_of(&live["spec"]),
+            waiting_for,
         })
     }
 }
@@ -206,6 +286,15 @@ pub struct Workload {
     pub key: ObjectKey,
     /// The labels of its Pod template.
     pub labels: Labels,
+    /// The labels that its Pods of every revision have.
+    pub selector: Labels,
+    /// The image of its first container, without its tag.
+    pub image: String,
+    /// Whether that container declares a port.
+    pub declares_ports: bool,
+    pub needs: Vec<PodNeed>,
+    pub failure: Option<Failure>,
+    pub is_held: bool,
     /// The custom resource that controls it.
     pub owner: Option<ObjectKey>,
     pub waiting_for: Option<String>,
@@ -230,16 +319,29 @@ impl Workload {
         let wanted = spec["replicas"].as_i64().filter(|wanted| ready < *wanted);
         let shortfall = wanted.map(|wanted| format!("{ready} of {wanted} replicas ready"));
 
+        let container = &spec["template"]["spec"]["containers"][0];
+        let owner = Controller::of(live).map(|it| it.key);
+        let is_held = OriginalState::of(live).is_some();
+        // Knative and kube-downscaler scale to zero without a HorizontalPodAutoscaler.
+        let is_downscaled = owner.iter().any(|it| it.group == "serving.knative.dev")
+            || live["metadata"]["annotations"]["downscaler/original-replicas"].is_string();
+
         Some(Self {
             key: ObjectKey::of(live)?,
             labels: labels(&spec["template"]["metadata"]["labels"]),
-            owner: Controller::of(live).map(|it| it.key),
+            selector: labels(&spec["selector"]["matchLabels"]),
+            image: repository(container["image"].as_str().unwrap_or_default()).to_owned(),
+            declares_ports: container["ports"][0].is_object(),
+            needs: needs_of(live),
+            failure: failure_of(live),
+            is_held,
+            owner,
             waiting_for: readiness(live).waiting_for().map(str::to_owned).or(shortfall),
             created: Instance::of(live).created,
             status_changed: status_changed(live),
             has_ready_pod: ready > 0,
             is_scaled_down: spec["replicas"] == 0,
-            may_rest: OriginalState::of(live).is_some(),
+            may_rest: is_held || is_downscaled,
             is_paused_without_pods: spec["paused"] == true
                 && spec["replicas"] != 0
                 && status["replicas"].is_null(),

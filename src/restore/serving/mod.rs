@@ -1,10 +1,16 @@
 //! Decides whether a tenant serves. Every restore, undo and rollback asks [`check`] before it succeeds.
 
-pub(super) mod decide;
+mod decide;
 pub(super) mod facts;
 pub mod history;
+pub(super) mod links;
+pub(super) mod memory;
 mod observe;
+mod path;
+mod start;
+pub(super) mod summary;
 mod survey;
+mod symptom;
 #[cfg(test)]
 mod tests;
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::Value;
 
 use super::facts::{Expected, Facts, Need, Pod, PodTree, Service, Workload, path_of};
-use crate::cluster::objects::autoscalers::is_autoscaled;
+use crate::cluster::objects::autoscalers::Autoscaler;
 use crate::cluster::objects::endpoints::{ready_endpoints, service_of};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
@@ -17,16 +17,19 @@ use crate::hold::operated::list_operated;
 use crate::restore::archive::derived::owner_of;
 
 pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
-    let mut facts = Facts { services: services(ctx, expected).await?, ..Facts::default() };
+    let mut facts = Facts { services: all_services(ctx, expected).await?, ..Facts::default() };
     let needed = expected.workloads.iter().filter(|(_, need)| **need == Need::Ready);
     let needed: Vec<ObjectKey> = needed.filter_map(|(path, _)| path.parse().ok()).collect();
     let has_custom = needed.iter().any(|key| !key.group.is_empty());
 
-    if !facts.services.is_empty() {
+    let is_survey = expected.surveyed.is_some();
+    let has_services = facts.services.iter().any(|it| it.has_served || is_survey);
+
+    if has_services {
         facts.endpoints =
             list(ctx, expected, "discovery.k8s.io/v1", "EndpointSlice", endpoints).await?.concat();
     }
-    if !facts.services.is_empty() || has_custom {
+    if has_services || has_custom || is_survey {
         facts.pods = list(ctx, expected, "v1", "Pod", Pod::of).await?;
     }
     if has_custom {
@@ -47,9 +50,12 @@ pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
             sets.into_iter().filter(|it| expected.workloads.contains_key(&path_of(&it.key))),
         );
     }
-    let stopped = facts.workloads.iter_mut().filter(|it| it.is_scaled_down);
-    for workload in stopped.filter(|it| unserved.contains(&it.key.namespace)) {
-        workload.may_rest |= is_autoscaled(&ctx.client, &workload.key, Some(0)).await?;
+    let stopped = facts.workloads.iter().filter(|it| it.is_scaled_down && !it.may_rest);
+    let namespaces = stopped.filter(|it| is_survey || unserved.contains(&it.key.namespace));
+    let namespaces = namespaces.filter_map(|it| it.key.namespace.clone()).collect();
+    let resting = scaled_to_zero(ctx, namespaces).await?;
+    for workload in facts.workloads.iter_mut().filter(|it| it.is_scaled_down) {
+        workload.may_rest |= resting.iter().any(|it| it.scales(&workload.key, 0));
     }
 
     // Until its operator has acted on a written resource, the workloads show the earlier one.
@@ -85,13 +91,27 @@ pub async fn pod_tree(ctx: &Context, namespaces: BTreeSet<String>) -> Result<Pod
     Ok(PodTree { pods: pods.into_iter().flatten().collect(), owners })
 }
 
+async fn scaled_to_zero(ctx: &Context, namespaces: BTreeSet<String>) -> Result<Vec<Autoscaler>> {
+    let expected = Expected { namespaces, ..Expected::default() };
+    let read = |live: &Value| Some(Autoscaler::of(live));
+    list(ctx, &expected, "autoscaling/v2", "HorizontalPodAutoscaler", read).await
+}
+
 /// Returns the Services that need a ready endpoint.
 pub async fn services(ctx: &Context, expected: &Expected) -> Result<Vec<Service>> {
+    let mut all = all_services(ctx, expected).await?;
+    all.retain(|it| it.has_served);
+    Ok(all)
+}
+
+async fn all_services(ctx: &Context, expected: &Expected) -> Result<Vec<Service>> {
     if expected.served_since.is_none() && expected.archived_services.is_empty() {
         return Ok(vec![]);
     }
     let mut all = list(ctx, expected, "v1", "Service", Service::of).await?;
-    all.retain(|service| has_served(ctx, expected, service));
+    for service in &mut all {
+        service.has_served &= has_served(ctx, expected, service);
+    }
     Ok(all)
 }
 

@@ -1,6 +1,6 @@
 //! Gives verdicts on the tenants of an ordinary week, before and after a clean-up or an accident.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
@@ -15,8 +15,8 @@ use crate::restore::gate::facts::Tenant;
 use crate::restore::health::accidents;
 use crate::restore::health::decide::verdict;
 use crate::restore::health::facts::Facts;
-use crate::restore::serving::decide::survey_of;
-use crate::restore::serving::facts::{self as serving, Expected, Workload};
+use crate::restore::serving::facts::{self as serving, Expected, Pod, Workload};
+use crate::restore::serving::summary::survey_of;
 use crate::restore::timeline::refusals;
 
 const WEEKS: u64 = 100;
@@ -24,14 +24,20 @@ const WEEKS: u64 = 100;
 /// Connects the decisions as the operator does.
 fn judge(cluster: &Cluster) -> (Vec<TenantHealth>, Vec<Accident>) {
     let timeline = cluster.timeline();
+    let now = at(cluster.second + 200);
     let mut verdicts = BTreeMap::new();
     for name in SITES {
         let site = json!({"metadata": {"name": name}, "spec": {"id": name, "tenant": {"name": name}}, "status": {}});
         let site: Site = serde_json::from_value(site).unwrap();
         let own = || cluster.objects.iter().filter(|it| it.0.namespace.as_deref() == Some(name));
         let workloads = own().filter(|it| it.0.group == "apps").filter_map(|it| Workload::of(it.1));
-        let live = serving::Facts { workloads: workloads.collect(), ..Default::default() };
-        let expected = Expected { disturbed_since: Some(at(0)), ..Expected::default() };
+        let mut live = serving::Facts { workloads: workloads.collect(), ..Default::default() };
+        live.pods = own().filter(|it| it.0.kind == "Pod").filter_map(|it| Pod::of(it.1)).collect();
+        let needs = live.workloads.iter().flat_map(|it| &it.needs);
+        live.unmet =
+            needs.filter(|it| !cluster.objects.contains_key(&it.object)).cloned().collect();
+        let expected =
+            Expected { disturbed_since: Some(at(0)), surveyed: Some(now), ..Expected::default() };
 
         let tenant = &Tenant::of(own().filter_map(|(key, it)| Outline::of(key, it)));
         let parts = timeline.iter().flat_map(|entry| entry.parts.iter().map(move |it| (entry, it)));
@@ -39,24 +45,19 @@ fn judge(cluster: &Cluster) -> (Vec<TenantHealth>, Vec<Accident>) {
         let facts = Facts {
             site: &site,
             survey: &survey_of(&expected, &live),
-            is_recorded: true,
             is_unread: false,
-            missing: &BTreeSet::new(),
+            first_seen: None,
             backups: &[],
             refusals: &refusals::of_site(name, tenant, parts),
-            // Every event of the week counts as recent.
-            now: at(0),
+            now,
             parts,
             tenant,
         };
-        let missing =
-            facts.deleted_needs().into_iter().filter(|it| !cluster.objects.contains_key(it));
-        let result = verdict(&Facts { missing: &missing.cloned().collect(), ..facts });
-        verdicts.insert(name.to_owned(), result);
+        verdicts.insert(name.to_owned(), verdict(&facts));
     }
 
     let accidents = accidents::find(&verdicts, &timeline, &Default::default(), false);
-    (verdicts.into_values().map(|it| it.health).collect(), accidents)
+    (verdicts.iter().map(|(site, it)| it.serving.health(site)).collect(), accidents)
 }
 
 impl Cluster {
@@ -68,6 +69,17 @@ impl Cluster {
         for object in objects {
             self.patch(&key(site, object), None, Some(Writer::Unknown));
         }
+    }
+
+    /// Leaves a workload with a Pod that keeps crashing.
+    fn crash(&mut self, site: &str, name: &str) {
+        let workload = self.objects.get_mut(&key(site, &format!("Deployment.apps/{name}")));
+        workload.unwrap()["status"] = json!({"replicas": 1});
+        let metadata = json!({"name": name, "namespace": site, "labels": {"app": name}, "creationTimestamp": at(self.second)});
+        let status = json!({"containerStatuses": [{"name": "main", "restartCount": 3}]});
+        let pod =
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status});
+        self.objects.insert(key(site, &format!("Pod/{name}")), pod);
     }
 
     fn add_claim(&mut self, site: &str, name: &str) {
@@ -238,8 +250,7 @@ fn a_rollout_is_undone_only_where_it_has_failed() {
     SITES.iter().for_each(|site| cluster.deploy(site, "Deployment.apps/wiki", &release));
     cluster.second += 100;
     cluster.deploy("acme", "ConfigMap/settings", &json!({"data": {"banner": "sale"}}));
-    cluster.objects.get_mut(&key("acme", "Deployment.apps/wiki")).unwrap()["status"] =
-        json!({"replicas": 1});
+    cluster.crash("acme", "wiki");
 
     let (tenants, accidents) = judge(&cluster);
     assert_eq!([tenants[0].state, tenants[1].state], [HealthState::Down, HealthState::Serving]);
@@ -253,12 +264,29 @@ fn an_outage_of_one_tenant_does_not_undo_a_rotation_in_the_others() {
     let mut cluster = week_with_wikis(0);
     let rotation = json!({"data": {"password": "new"}});
     SITES.iter().for_each(|site| cluster.deploy(site, "Secret/wiki", &rotation));
-    cluster.objects.get_mut(&key("acme", "Deployment.apps/wiki")).unwrap()["status"] =
-        json!({"replicas": 1});
+    cluster.crash("acme", "wiki");
 
     let (_, accidents) = judge(&cluster);
     assert_eq!(accidents[0].sites, ["acme"]);
+    assert_eq!(accidents[0].alike_sites, ["bolt"]);
     assert!(accidents[0].command.ends_with(" --site=id/acme"), "{accidents:?}");
+}
+
+#[test]
+fn a_suspect_precedes_the_failure_and_a_tenant_that_has_served_since_clears_it() {
+    let rotate = |cluster: &mut Cluster, password: &str| {
+        cluster.deploy("acme", "Secret/wiki", &json!({"data": {"password": password}}))
+    };
+    let mut cluster = week_with_wikis(0);
+    rotate(&mut cluster, "earlier");
+    cluster.second += 540;
+    cluster.crash("acme", "wiki");
+    cluster.second += 10;
+    rotate(&mut cluster, "later");
+
+    let (tenants, accidents) = judge(&cluster);
+    assert_eq!((tenants[0].state, accidents), (HealthState::Down, vec![]));
+    assert!(tenants[0].next_step.as_ref().unwrap().purpose.starts_with("no entry explains"));
 }
 
 #[test]

@@ -10,12 +10,15 @@ use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{
-    Command, HealthState, Time, TimelineAction as Action, TimelineEntry, TimelineGap,
-    TimelineObjects, UndoFlags, Undone, names,
+    Command, HealthState, Serving, Time, TimelineAction as Action, TimelineEntry, TimelineGap,
+    TimelineObjects, TimelineOutage, UndoFlags, Undone, names,
 };
 use crate::restore::removal::is_removable_kind;
 
 const MAX_BYTES: usize = 600_000;
+const MAX_OUTAGES: usize = 500;
+const MAX_OUTAGE_CAUSE_BYTES: usize = 100;
+const MAX_VALUES: usize = 5;
 const MAX_SITES: usize = 1000;
 const MAX_NAMES: usize = 10;
 const MAX_GAPS: usize = 50;
@@ -143,6 +146,8 @@ fn objects(entry: &Entry) -> Vec<TimelineObjects> {
         let names: BTreeSet<_> = events.iter().map(|it| &it.key.name).collect();
         let fields: BTreeSet<_> =
             events.iter().flat_map(|it| &it.fields).map(|it| &it.path).collect();
+        let values: BTreeSet<_> =
+            events.iter().flat_map(|it| &it.leaves).flat_map(|it| &it.shown).collect();
         let truncated = names.len().max(fields.len()) > MAX_NAMES;
         TimelineObjects {
             action,
@@ -150,10 +155,34 @@ fn objects(entry: &Entry) -> Vec<TimelineObjects> {
             count: events.len() as i64,
             names: first(&names),
             fields: first(&fields),
+            values: values.into_iter().take(MAX_VALUES).cloned().collect(),
             truncated,
         }
     };
     groups.into_iter().map(describe).collect()
+}
+
+/// Returns the newest outages of a period, oldest first.
+pub fn outages<'a>(
+    verdicts: impl Iterator<Item = (&'a String, &'a Serving)>,
+    since: Option<Time>,
+    until: Time,
+) -> Vec<TimelineOutage> {
+    let mut all = vec![];
+    for (site, verdict) in verdicts {
+        let within = verdict
+            .outages
+            .iter()
+            .filter(|it| it.start_time <= until && (it.end_time.is_none() || it.end_time >= since));
+        all.extend(within.map(|it| TimelineOutage {
+            site: site.clone(),
+            start_time: it.start_time,
+            end_time: it.end_time,
+            cause: displayed(&it.cause, MAX_OUTAGE_CAUSE_BYTES),
+        }));
+    }
+    all.sort_by_key(|it| it.start_time);
+    all.split_off(all.len().saturating_sub(MAX_OUTAGES))
 }
 
 /// Joins the gaps of one cause that overlap. Those of one object are all joined, because it may change all week.

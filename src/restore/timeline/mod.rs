@@ -72,27 +72,32 @@ pub async fn report(
         ),
     };
 
+    let unseen = Default::default();
     // A period only narrows the list. A verdict needs the whole window.
     let mut earlier = None;
     if let Some(undo) = undo.as_ref().filter(|_| source.since_time.is_some()) {
         let suspects = suspicious(ctx, &sites, &surveys);
         let whole = read(undo, &suspects, None, Purpose::List { until }).await?.entries;
-        let judged = Box::pin(judge(ctx, Some(undo), (&suspects, &surveys), &whole, false)).await;
-        let verdicts = judged.verdicts.into_values();
-        earlier = Some(Vec::from_iter(verdicts.map(|it| it.health)));
+        let judged =
+            Box::pin(judge(ctx, Some(undo), (&suspects, &surveys), &whole, &unseen, false)).await;
+        earlier = Some(judged.verdicts);
     }
-    let judged = judge(ctx, undo.as_ref(), (&sites, &surveys), &found.entries, !only_outages);
+    let judged =
+        judge(ctx, undo.as_ref(), (&sites, &surveys), &found.entries, &unseen, !only_outages);
     let Judged { mut verdicts, refusals } = Box::pin(judged).await;
-    for health in earlier.into_iter().flatten() {
-        if let Some(it) = verdicts.get_mut(&health.site) {
+    for (site, whole) in earlier.into_iter().flatten() {
+        if let Some(it) = verdicts.get_mut(&site) {
             // A tenant with a suspect outside the period keeps its own command.
-            if it.suspects.len() != health.entries.len() {
+            if it.suspects.len() != whole.suspects.len() {
                 it.suspects.clear();
             }
-            it.health = health;
+            it.serving = whole.serving;
         }
     }
-    let health = FleetHealth::of(verdicts.values().map(|it| &it.health));
+    let health = Vec::from_iter(verdicts.iter().map(|(site, it)| it.serving.health(site)));
+    let health = FleetHealth::of(&health);
+    let histories = verdicts.iter().map(|(site, it)| (site, &it.serving));
+    let outages = describe::outages(histories, found.since, until);
     let is_partial = only_outages || source.ids.is_some();
 
     let mut entries = Vec::from_iter(
@@ -109,7 +114,7 @@ pub async fn report(
         _ => vec![],
     };
     let describer = Describer {
-        states: &verdicts.iter().map(|(name, it)| (name, it.health.state)).collect(),
+        states: &verdicts.iter().map(|(name, it)| (name, it.serving.state)).collect(),
         refusals: &refusals,
         is_partial,
         now: ctx.now(),
@@ -122,6 +127,7 @@ pub async fn report(
         down_count: health.count(|it| it == HealthState::Down),
         accidents: accidents::find(&verdicts, &found.entries, &refusals, is_partial),
         health: Some(health),
+        outages,
         gaps: describe::gaps(
             found.gaps.0.into_iter().filter(|(gap, _)| gap.from <= until).collect(),
         ),

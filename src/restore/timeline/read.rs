@@ -86,8 +86,15 @@ pub async fn read(
     };
     let files =
         (LISTED_FILES / sites.len().max(1)).clamp(LISTED_FILES_OF_SITE.0, LISTED_FILES_OF_SITE.1);
-    let reads = stream::iter(0..sites.len())
-        .map(|at| Box::pin(read_site(undo, sites[at], start_of(sites[at]), purpose, files)));
+    // The work of other tenants must not push an accident out of the list.
+    let is_hurt = |site: &Site| site.serving().is_some_and(|it| it.state.is_trouble());
+    let files_of = |site: &Site| if is_hurt(site) { LISTED_FILES_OF_SITE.1 } else { files };
+    let mut sites = sites.to_vec();
+    sites.sort_by_key(|it| !is_hurt(it));
+    let sites = &sites[..];
+    let reads = stream::iter(0..sites.len()).map(|at| {
+        Box::pin(read_site(undo, sites[at], start_of(sites[at]), purpose, files_of(sites[at])))
+    });
     let mut reads = reads.buffered(MAX_IN_FLIGHT);
 
     let mut gaps = Gaps::default();
@@ -138,7 +145,7 @@ async fn read_site(
     for events in [Events::Deletions, Events::Changes, Events::Creations] {
         let read = journals
             .0
-            .read(&mut Archives::without_bodies(), Query { events, ..query }, &is_own)
+            .read(&mut Archives::for_timeline(), Query { events, ..query }, &is_own)
             .await;
         let Entries { versions, mut gaps } = read.map_err(|it| store_error(&it))?;
         gaps.retain(|gap| {

@@ -52,7 +52,9 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     stage.show.quote(&refusals[0]);
 
     let started = Instant::now();
-    undo_entries(stage, &since, TimelineAction::Deleted).await?;
+    let timeline = show_timeline(stage, &since).await?;
+    let commands = Vec::from_iter(timeline.accidents.iter().map(|it| &it.command));
+    run_printed(stage, "The timeline has one command for the whole script", &commands).await?;
     let after = when_ready(stage, &objects).await?;
     let is_back = |(old, new): &(&Value, &Value)| match old["kind"] == "PersistentVolume" {
         true => old["metadata"]["uid"] == new["metadata"]["uid"],
@@ -84,7 +86,12 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
         let output = kubectl(stage, patch, site).await?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
-    undo_entries(stage, &since, TimelineAction::Changed).await?;
+    let timeline = show_timeline(stage, &since).await?;
+    let entries = timeline.entries.iter().filter(|it| it.restore.is_none());
+    let patches =
+        entries.filter(|it| it.objects.iter().any(|of| of.action == TimelineAction::Changed));
+    let commands = Vec::from_iter(patches.map(|it| &it.command));
+    run_printed(stage, "The five patches are one entry", &commands).await?;
 
     let after = when_ready(stage, &secrets).await?;
     let back = secrets.iter().zip(&after).filter(|(old, new)| old["data"] == new["data"]).count();
@@ -96,21 +103,18 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
     )
 }
 
-/// Shows the timeline, and undoes its entries with this action. A script that was stopped halfway has several.
-async fn undo_entries(stage: &mut Scenario<'_>, since: &str, action: TimelineAction) -> Result<()> {
+async fn show_timeline(stage: &mut Scenario<'_>, since: &str) -> Result<Timeline> {
     for line in stage.run_plugin("carol", &["timeline", since]).await?.lines() {
         stage.show.line(format!("     {line}"));
     }
+    Ok(serde_json::from_str(&stage.ask_plugin("carol", &["timeline", since, "-ojson"]).await?)?)
+}
 
-    let timeline: Timeline =
-        serde_json::from_str(&stage.ask_plugin("carol", &["timeline", since, "-ojson"]).await?)?;
-    let entries = timeline
-        .entries
-        .iter()
-        .filter(|it| it.restore.is_none() && it.objects.iter().any(|of| of.action == action));
-    let args = Vec::from_iter(
-        ["undo"].into_iter().chain(entries.map(|it| it.id.as_str())).chain(["--yes"]),
-    );
+/// Runs the only one of these commands.
+async fn run_printed(stage: &mut Scenario<'_>, claim: &str, commands: &[&String]) -> Result<()> {
+    stage.show.check(commands.len() == 1, claim, 1, commands.len())?;
+
+    let args = Vec::from_iter(commands[0].split(' ').skip(2).chain(["--yes"]));
     for line in stage.run_plugin("carol", &args).await?.lines() {
         stage.show.line(format!("     {line}"));
     }

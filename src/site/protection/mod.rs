@@ -12,7 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
-use crate::kinds::{ConditionType, Conditions, Reason, Site};
+use crate::kinds::{ConditionType, Conditions, HealthState, Reason, Site};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByReason {
@@ -25,8 +25,23 @@ struct BySite {
     name: String,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByState {
+    state: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByTenant {
+    site: String,
+    evidence: &'static str,
+}
+
 metrics! {
     pub struct ProtectionMetrics {
+        /// Tenants by state: Serving, Down, AtRisk, Held, Asleep or Unknown
+        tenants: Family<ByState, Gauge> = "tenants",
+        /// The start of the outage, for each tenant that is down. The evidence is `objects` or `alert`
+        down_since: Family<ByTenant, Gauge> = "tenant_down_since_timestamp_seconds",
         /// The time of the oldest copy or snapshot in the newest verified backup, for each Site that has one
         saved_files: Family<BySite, Gauge> = "site_saved_files_timestamp_seconds",
         /// PVCs whose files are not in the newest verified backup of their Site
@@ -54,13 +69,34 @@ impl ProtectionMetrics {
     pub(super) fn watch(&self, sites: Option<Store<DeserializeGuard<Site>>>) {
         *self.sites.lock() = sites;
     }
+
+    fn count_tenants(&self, sites: &Store<DeserializeGuard<Site>>) {
+        use HealthState::{Asleep, AtRisk, Down, Held, Serving, Unknown};
+
+        let sites = sites.state();
+        let verdicts = sites.iter().flat_map(|it| &it.0).filter_map(|it| Some((it, it.serving()?)));
+        for state in [Down, AtRisk, Held, Unknown, Asleep, Serving] {
+            let count = verdicts.clone().filter(|it| it.1.state == state).count();
+            self.tenants.get_or_create(&ByState { state: format!("{state:?}") }).set(count as i64);
+        }
+
+        self.down_since.clear();
+        for (site, verdict) in verdicts.filter(|it| it.1.state == Down) {
+            let labels = ByTenant {
+                site: site.metadata.name.clone().unwrap_or_default(),
+                evidence: if verdict.alert.is_some() { "alert" } else { "objects" },
+            };
+            self.down_since.get_or_create(&labels).set(verdict.since.utc().timestamp());
+        }
+    }
 }
 
 impl ControllerMetrics for ProtectionMetrics {
     fn refresh(&self) {
         let sites = self.sites.lock().clone();
-        if sites.is_some() {
+        if let Some(sites) = &sites {
             self.saved_files.clear();
+            self.count_tenants(sites);
         }
         let sites = sites.map(|sites| sites.state()).unwrap_or_default();
         let count = |type_: ConditionType, reason: Option<Reason>| {
@@ -99,6 +135,8 @@ impl ControllerMetrics for ProtectionMetrics {
 
     fn clear(&self) {
         self.watch(None);
+        self.tenants.clear();
+        self.down_since.clear();
         self.saved_files.clear();
     }
 }

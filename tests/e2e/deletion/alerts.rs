@@ -64,7 +64,6 @@ async fn run_scenarios<const N: usize>(
         let stage = stage.clone();
         std::thread::spawn(move || scenario(&stage))
     });
-    // The metric exists only while an open request queries Alertmanager.
     let (up, started) = ("reprieve_alert_source_up{url=\"http://", Instant::now());
     while !http(operator.listen(), "/metrics").is_some_and(|(_, text)| text.contains(up)) {
         assert!(started.elapsed() < WAIT_TIMEOUT, "no {up} in /metrics");

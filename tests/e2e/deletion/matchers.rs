@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use reprieve::deletion::facts::matchers::parse;
+use reprieve::alerts::matchers::parse;
 use serde_json::{Value, json};
 
 use crate::support::alertmanager::Alertmanager;

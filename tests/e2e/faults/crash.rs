@@ -64,8 +64,8 @@ impl CrashPoints {
                 other => other.clone(),
             }
         }
-        // The journal saves other watch positions after each start, and the verdicts follow the Sites.
-        if ["reprieve-health", "reprieve-journal"].contains(&call.name.as_str()) {
+        // The journal saves other watch positions after each start.
+        if call.name == "reprieve-journal" {
             return call.brief();
         }
         format!("{} {}", call.brief(), normalize(&call.body))

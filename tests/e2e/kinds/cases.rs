@@ -12,6 +12,7 @@ pub fn base(kind: &str) -> Value {
             "tenant": {"name": "Acme", "contacts": ["ops@acme.example"]},
             "priority": 100,
             "legalHold": {"reason": "case 2026-117"},
+            "asleep": true,
             "namespaces": ["base", "base-jobs", "not-taken"],
             "policyRef": {"name": "default"},
             "backup": {"schedule": "0 3 * * *", "timeZone": "Europe/Berlin", "suspend": false, "keepSeconds": 2_592_000},

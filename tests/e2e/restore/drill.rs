@@ -115,9 +115,9 @@ pub fn expect_only_scratch_writes(log: &[AuditRecord]) -> BTreeSet<&str> {
             "namespaces" => name(r).starts_with("drill-"),
             // The journal, the breaker and the guard for CRDs keep their state at any time.
             "configmaps" if r.namespace == names::OPERATOR_NAMESPACE => {
-                ["reprieve-health", "reprieve-journal"].contains(&&*name(r))
+                name(r) == "reprieve-journal"
             }
-            "clusterroles" if name(r) == "reprieve-breaker" => true,
+            "clusterroles" | "clusterrolebindings" if name(r) == "reprieve-breaker" => true,
             "customresourcedefinitions" => r.verb == "patch",
             _ if r.group == names::GROUP => {
                 r.subresource == "status" || ["restores", "restoredrills"].contains(&&*r.resource)

@@ -30,6 +30,10 @@ impl ChangedField {
         self.before == digest(None)
     }
 
+    pub fn is_removed(&self) -> bool {
+        self.after == digest(None)
+    }
+
     /// Whether Pods read this field, if it belongs to a Secret or a ConfigMap.
     pub fn is_value(&self) -> bool {
         self.path.starts_with("data.") || self.path.starts_with("binaryData.")

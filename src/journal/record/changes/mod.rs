@@ -28,6 +28,7 @@ use crate::cluster::objects::managers::{created_by_us, is_controlled};
 use crate::cluster::objects::routine::changes::{BUSY_SECONDS, Content};
 use crate::cluster::objects::transient::{has_recorded_changes, is_undoable};
 use crate::journal::details::revision_of;
+use crate::journal::facts::Instance;
 use crate::kinds::{Time, names};
 use crate::store::journal;
 
@@ -82,6 +83,9 @@ impl Recorder {
         };
 
         let is_added = is_creation && !is_own_creation;
+        if is_added && self.series.lock().has_late(&record.key, Instance::of(live).created) {
+            return;
+        }
         if is_added && record.key.runs_or_stores() {
             self.ctx.journal.record_deployment(&record.site.name, record.time);
         }

@@ -17,7 +17,9 @@ use crate::cluster::objects::routine::fields::ChangedField;
 use crate::cluster::objects::routine::{Lifetime, RENEWAL_SECONDS};
 use crate::journal::details::Writer;
 use crate::journal::facts::{Origin, Version};
+use crate::journal::leaves::Leaves;
 use crate::journal::reversals::Hidden;
+use crate::journal::series::{Series, is_short_lived};
 use crate::kinds::{Time, TimelineAction as Action};
 
 /// A tool that replaces an object creates the new one within this time.
@@ -48,6 +50,7 @@ pub struct Event {
     /// The object before a change or a deletion that is not undone.
     pub outline: Option<Arc<Outline>>,
     pub likeness: Option<u32>,
+    pub leaves: Option<Arc<Leaves>>,
 }
 
 /// What connects a deletion with other events.
@@ -95,6 +98,21 @@ pub fn events_of(
         by_key.entry(&version.key).or_default().push(version);
     }
 
+    let mut deletions = Vec::from_iter(
+        by_key
+            .values()
+            .flatten()
+            .copied()
+            .filter(|it| it.origin == Origin::Deletion && !it.is_by_reprieve()),
+    );
+    deletions.sort_by_key(|it| it.seen);
+    let mut series = Series::default();
+    deletions.iter().for_each(|it| series.add_deletion(&it.key, it.instance.created, it.seen));
+    deletions.retain(|it| {
+        is_short_lived(it.instance.created, it.seen) && series.has(&it.key, it.instance.created)
+    });
+    let members: HashSet<&str> = deletions.iter().map(|it| it.instance.uid.as_str()).collect();
+
     let mut events = vec![];
     for mut all in by_key.into_values() {
         all.sort_by_key(|it| it.position());
@@ -103,11 +121,12 @@ pub fn events_of(
         for (index, version) in all.iter().enumerate() {
             let record =
                 Record { version, earlier: &all[..index], hidden, later: &all[index + 1..] };
+            let is_member = members.contains(version.instance.uid.as_str());
             let is_routine = match action_of(version) {
                 _ if version.is_by_reprieve() => false,
                 Action::Changed => is_paused && record.returning_writer().is_some_and(is_program),
-                Action::Deleted => comes_and_goes || !is_suspect(version),
-                Action::Added => comes_and_goes,
+                Action::Deleted => comes_and_goes || is_member || !is_suspect(version),
+                Action::Added => comes_and_goes || is_member,
             };
             events.extend(record.is_event().then(|| record.event(is_routine)));
         }
@@ -255,6 +274,7 @@ impl Record<'_> {
             is_undone,
             outline: version.outline.clone().filter(|_| !is_undone && !is_rollout),
             likeness: version.likeness,
+            leaves: version.leaves.clone(),
             counterpart: self.counterpart().filter(|_| !is_undone).map(event_hash),
             writer,
             is_routine,

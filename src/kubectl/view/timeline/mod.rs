@@ -1,5 +1,6 @@
 //! Renders the timeline for a terminal and as a page.
 
+mod axis;
 pub mod page;
 pub mod text;
 mod wording;

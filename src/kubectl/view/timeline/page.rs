@@ -1,26 +1,28 @@
 //! Renders the timeline as one HTML page, which has no script and loads nothing.
-//!
-//! Only the order within a row is true to time. Entries of different Sites share a column, so that the newest ones of every
-//! Site are on the first screen.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use minijinja::Environment;
 use minijinja::value::Serde;
 use serde::Serialize;
 use serde_json::json;
 
+use super::axis::Axis;
 use super::wording::{self, Item};
 use crate::cli::text::printable;
 use crate::kinds::{
-    FleetHealth, HealthState, RestoreStatus, Time, Timeline, TimelineAction, TimelineEntry, Undone,
-    names,
+    FleetHealth, HealthState, RestoreStatus, Time, Timeline, TimelineAction, TimelineEntry,
+    TimelineOutage, Undone, names,
 };
 use crate::kubectl::view::advice::with_flags;
 use crate::kubectl::view::{screen, tenants};
 
 /// With more Sites, those with the same entries and the same state share a row.
 const MAX_SINGLE_ROWS: usize = 30;
+/// Marks that are closer than this many pixels get different lanes, as long as there is one.
+const MARK_WIDTH: i64 = 30;
+const MAX_LANES: usize = 4;
+const MIN_BAR_WIDTH: i64 = 3;
 const NAMES_WIDTH: usize = 60;
 /// No Site has such a name.
 const GAPS: &str = "(gaps)";
@@ -29,9 +31,8 @@ const BACKUPS: &str = "(backups)";
 #[derive(Default, Serialize)]
 struct Mark {
     id: String,
-    /// Counted from the newest.
-    column: usize,
-    time: String,
+    /// Its middle on the axis.
+    left: i64,
     class: &'static str,
     sign: String,
     is_undone: bool,
@@ -47,22 +48,35 @@ struct Row {
     names: Vec<String>,
     /// Set for tenants in trouble.
     state: Option<&'static str>,
-    /// The positions of its marks.
-    marks: Vec<usize>,
+    /// The position of each of its marks, with its lane.
+    marks: Vec<(usize, usize)>,
+    lanes: usize,
+    outages: Vec<Bar>,
+}
+
+#[derive(Serialize)]
+struct Bar {
+    left: i64,
+    width: i64,
+    title: String,
 }
 
 /// Returns the page. `status` supplies the failures and notices.
 pub fn render(timeline: &Timeline, status: &RestoreStatus, now: Time) -> String {
     let items = wording::items(timeline);
-    let columns = columns(&items);
     let suspected = wording::suspected(timeline);
+    let is_suspect =
+        |item: &Item<'_>| matches!(item, Item::Entry(it) if suspected.contains(&it.id));
+    let outages = || timeline.outages.iter();
+    let first = items.iter().map(|it| it.0).chain(outages().map(|it| it.start_time)).min();
+    let suspects = items.iter().filter(|it| is_suspect(&it.1)).map(|it| it.0);
+    let open = outages().filter(|it| it.end_time.is_none()).map(|it| it.start_time);
+    let axis = Axis::new(first, suspects.chain(open).min(), now);
+
     let mut marks = vec![];
     for (index, (time, item)) in items.iter().enumerate() {
-        let is_today = time.utc().date_naive() == now.utc().date_naive();
-        let time = time.utc().format(if is_today { "%H:%M" } else { "%-d %b" }).to_string();
-        let mark = mark(index, item);
-        let is_suspected = suspected.contains(&mark.id);
-        marks.push(Mark { column: columns[index], time, is_suspected, ..mark });
+        let is_suspected = is_suspect(item);
+        marks.push(Mark { left: axis.left(*time), is_suspected, ..mark(index, item) });
     }
 
     let health = timeline.verdicts();
@@ -70,11 +84,12 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, now: Time) -> String 
         let sites = screen::names(&it.sites, it.count, NAMES_WIDTH);
         [sites, printable(&it.text), printable(&it.commands.concat())]
     });
-    let causes = tenants::groups(&health).into_iter().map(|it| {
+    let causes = tenants::groups(&health, in_utc).into_iter().map(|it| {
         [
             screen::names(&it.sites, it.count, NAMES_WIDTH),
             it.cells[0].clone(),
-            printable(&it.cells[1]),
+            it.cells[1].clone(),
+            printable(&it.cells[2]),
         ]
     });
     let messages = status
@@ -90,8 +105,9 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, now: Time) -> String 
         "tasks": Vec::from_iter(tasks),
         "causes": Vec::from_iter(causes),
         "notes": Vec::from_iter(wording::omitted(timeline).into_iter().chain(messages)),
-        "rows": rows(&health, &items),
-        "columns": columns.iter().max().map_or(1, |it| it + 1),
+        "rows": rows(&health, &items, &timeline.outages, &axis, now),
+        "width": axis.width(),
+        "ticks": axis.ticks(),
         "marks": marks,
     });
 
@@ -109,18 +125,26 @@ fn row_names<'a>(item: &Item<'a>) -> Vec<&'a str> {
     }
 }
 
-/// Gives each item the newest column that is free in all its rows.
-fn columns(items: &[(Time, Item<'_>)]) -> Vec<usize> {
-    let mut free: HashMap<&str, usize> = HashMap::new();
-    let mut all = vec![];
-    for (_, item) in items.iter().rev() {
-        let rows = row_names(item);
-        let column = rows.iter().filter_map(|it| free.get(it)).copied().max().unwrap_or(0);
-        free.extend(rows.into_iter().map(|it| (it, column + 1)));
-        all.push(column);
+/// Gives each mark of a row the first lane in which it covers no other. A suspect is drawn on top anyway.
+fn lanes(lefts: impl Iterator<Item = i64>) -> Vec<usize> {
+    let mut free = [i64::MIN; MAX_LANES];
+    let place = |left: i64| {
+        let oldest = (0..MAX_LANES).min_by_key(|it| free[*it]).unwrap_or(0);
+        let lane = free.iter().position(|it| *it <= left).unwrap_or(oldest);
+        free[lane] = left + MARK_WIDTH;
+        lane
+    };
+    lefts.map(place).collect()
+}
+
+fn bar(outage: &TimelineOutage, axis: &Axis, now: Time) -> Bar {
+    let end = outage.end_time.unwrap_or(now);
+    let left = axis.left(outage.start_time);
+    Bar {
+        left,
+        width: (axis.left(end) - left).max(MIN_BAR_WIDTH),
+        title: format!("Down {}: {}", period(outage.start_time, end), printable(&outage.cause)),
     }
-    all.reverse();
-    all
 }
 
 fn in_utc(time: Time) -> String {
@@ -136,6 +160,7 @@ fn mark(index: usize, item: &Item<'_>) -> Mark {
         id: format!("{class}-{index}"),
         title: title.to_owned(),
         lines: vec![line],
+        sign: if class == "gap" { "?" } else { "•" }.to_owned(),
         class,
         facts,
         ..Mark::default()
@@ -196,28 +221,49 @@ fn of_entry(entry: &TimelineEntry) -> Mark {
 }
 
 /// The tenants in trouble come first.
-fn rows(health: &FleetHealth, items: &[(Time, Item<'_>)]) -> Vec<Row> {
+fn rows(
+    health: &FleetHealth,
+    items: &[(Time, Item<'_>)],
+    outages: &[TimelineOutage],
+    axis: &Axis,
+    now: Time,
+) -> Vec<Row> {
+    let unmarked = || (HealthState::Serving, vec![]);
     let mut sites: BTreeMap<&str, (HealthState, Vec<usize>)> =
         health.in_trouble().map(|it| (&*it.site, (it.state, vec![]))).collect();
     for (index, (_, item)) in items.iter().enumerate() {
         for name in row_names(item) {
-            sites.entry(name).or_insert((HealthState::Serving, vec![])).1.push(index);
+            sites.entry(name).or_insert_with(unmarked).1.push(index);
         }
     }
+    let mut bars: BTreeMap<&str, Vec<Bar>> = BTreeMap::new();
+    for outage in outages {
+        sites.entry(&outage.site).or_insert_with(unmarked);
+        bars.entry(&outage.site).or_default().push(bar(outage, axis, now));
+    }
 
+    // Outages that begin and end within the width of a mark look the same.
     let are_few = sites.len() <= MAX_SINGLE_ROWS;
     let mut alike: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, history) in sites {
-        alike.entry((history, are_few.then_some(name))).or_default().push(printable(name));
+        let own = bars.get(name).into_iter().flatten();
+        let shape = Vec::from_iter(own.map(|it| [it.left, it.width].map(|px| px / MARK_WIDTH)));
+        alike.entry((history, shape, are_few.then_some(name))).or_default().push(name);
     }
-    let mut alike =
-        Vec::from_iter(alike.into_iter().map(|(((state, marks), _), names)| (state, names, marks)));
+    let mut alike = Vec::from_iter(
+        alike.into_iter().map(|(((state, marks), ..), names)| (state, names, marks)),
+    );
     alike.sort();
 
-    let row = |(state, names, marks): (HealthState, _, _)| Row {
-        state: state.is_trouble().then(|| tenants::word(state)),
-        names,
-        marks,
+    let row = |(state, names, marks): (HealthState, Vec<&str>, Vec<usize>)| {
+        let lanes = lanes(marks.iter().map(|it| axis.left(items[*it].0)));
+        Row {
+            state: state.is_trouble().then(|| tenants::word(state)),
+            outages: bars.remove(names[0]).unwrap_or_default(),
+            names: names.into_iter().map(printable).collect(),
+            lanes: lanes.iter().max().map_or(1, |it| it + 1),
+            marks: marks.into_iter().zip(lanes).collect(),
+        }
     };
     alike.into_iter().map(row).collect()
 }

@@ -13,6 +13,7 @@ const MAX_SITES: usize = 5;
 /// The entries get the rest of this many lines, but at least the minimum.
 const MAX_LINES: usize = 30;
 const MIN_ROWS: usize = 6;
+const MAX_VALUES: usize = 2;
 const SITES_WIDTH: usize = 16;
 const WRITER_WIDTH: usize = 13;
 
@@ -38,8 +39,9 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> S
     let end = format!("{}\n{}", String::from_iter(remarks), verdicts(timeline, reader));
 
     // The table has a head and a last line.
-    let taken = title.lines().count() + end.lines().count() + 2;
     let suspected = wording::suspected(timeline);
+    let suspects = timeline.entries.iter().filter(|it| suspected.contains(&it.id));
+    let taken = title.lines().count() + end.lines().count() + 2 + suspects.flat_map(values).count();
     let is_suspected =
         |item: &Item<'_>| matches!(item, Item::Entry(it) if suspected.contains(&it.id));
     let items = wording::items(timeline);
@@ -50,7 +52,15 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> S
 
     let shown = shown.iter().map(|at| &items[*at]);
     let listed = shown.clone().filter(|it| matches!(it.1, Item::Entry(_))).count();
-    let rows = Vec::from_iter(shown.map(|(time, it)| row(*time, it, is_suspected(it), reader)));
+    let mut rows = vec![];
+    for (time, item) in shown {
+        rows.push(row(*time, item, is_suspected(item), reader));
+        if let Item::Entry(entry) = item
+            && is_suspected(item)
+        {
+            rows.extend(values(entry).map(|it| [vec![String::new(); 4], vec![it]].concat()));
+        }
+    }
     let mut text = title;
     if !rows.is_empty() {
         let time = format!("TIME ({})", reader.zone_name());
@@ -88,6 +98,12 @@ fn row(time: Time, item: &Item<'_>, is_suspected: bool, reader: &Reader) -> Vec<
         ],
     };
     vec![id, reader.short_time(time), sites, writer, what]
+}
+
+/// Returns the lines below a suspect.
+fn values(entry: &TimelineEntry) -> impl Iterator<Item = String> {
+    let all = entry.objects.iter().flat_map(|it| &it.values);
+    all.take(MAX_VALUES).map(|it| format!("  {it}"))
 }
 
 /// For example, `changed ConfigMap settings; added 2 Deployments`.

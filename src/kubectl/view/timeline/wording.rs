@@ -44,11 +44,12 @@ pub fn sites(names: &[String], count: i64, limit: usize) -> String {
 
 /// For example, `changed 2 ConfigMap settings: data.DB_HOST`.
 pub fn objects(group: &TimelineObjects) -> String {
-    let TimelineObjects { action, kind, count, names, fields, truncated } = group;
+    let TimelineObjects { action, kind, count, names, fields, values, truncated } = group;
+    let values = String::from_iter(values.iter().map(|it| format!("; {it}")));
     let verb = format!("{action:?}").to_lowercase();
     let fields = if fields.is_empty() { String::new() } else { format!(": {}", fields.join(", ")) };
     printable(&format!(
-        "{verb} {count} {kind} {}{fields}{}",
+        "{verb} {count} {kind} {}{fields}{}{values}",
         names.join(", "),
         if *truncated { " (and others)" } else { "" }
     ))

@@ -18,8 +18,6 @@ pub struct Permit {
     pub saves: BTreeSet<ObjectKey>,
     /// Whether a workload with a ready Pod stops or restarts.
     pub interrupts: bool,
-    /// Whether a serving tenant loses objects.
-    pub takes_objects: bool,
 }
 
 impl Permit {
@@ -61,7 +59,6 @@ pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> 
             .collect(),
         saves: outlook.newer_peers().flat_map(|(_, peers)| peers).collect(),
         interrupts: outlook.interrupted().any(|it| it.has_ready_pod && !removals.contains(&it.key)),
-        takes_objects: !removals.is_empty() && tenant.serves(),
     })
 }
 

@@ -293,6 +293,9 @@ async fn a_replayed_revocation_stays_and_status_leads_to_the_accident() {
         &["saw them late", "acme/shop"],
     );
     office.run("oncall", &format!("{period} --dry-run"), 3, &["Create: 1", "acme/contractor"]);
+    office
+        .admin
+        .wait_until("site acme", "its suspect", |it| it["status"]["serving"]["entries"].is_array());
     let explained = office.run("oncall", "explain site/acme", 0, &["The tenant is down"]);
     assert!(!explained.contains("No problems"), "{explained}");
 

@@ -1,6 +1,7 @@
 //! On-call reverses a script that has deleted objects inside Sites.
 
 mod any_order;
+mod blind_day;
 mod breaker;
 mod broken_watch;
 mod busy_fleet;

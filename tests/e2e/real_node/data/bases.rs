@@ -81,7 +81,7 @@ async fn one_base_stays_until_its_successor_or_the_purge() {
 fn is_housekeeping(write: &AuditRecord) -> bool {
     match write.resource.as_str() {
         "leases" => true,
-        "configmaps" => ["reprieve-journal", "reprieve-health"].contains(&write.name.as_str()),
+        "configmaps" => write.name == "reprieve-journal",
         "backups" => write.is_delete(),
         _ => false,
     }

@@ -91,8 +91,12 @@ impl Alertmanager {
 
     /// Sends an alert that resolves after `time`.
     pub fn fire_for(&self, labels: &Value, time: Duration) {
+        let starts = timestamp_after(Duration::ZERO);
         let ends = timestamp_after(time);
-        self.post("/api/v2/alerts", &json!([{"labels": labels, "endsAt": ends}]));
+        self.post(
+            "/api/v2/alerts",
+            &json!([{"labels": labels, "startsAt": starts, "endsAt": ends}]),
+        );
     }
 
     /// Silences all alerts of a namespace.

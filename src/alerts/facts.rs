@@ -10,10 +10,26 @@ use crate::kinds::{Alertmanager, Alerts, Time};
 pub struct Alert {
     /// The labels, including the name in `alertname`.
     pub labels: BTreeMap<String, String>,
+    /// When it began to fire.
+    pub started: Time,
     /// When Alertmanager last received the alert, by Alertmanager's clock.
     pub updated: Time,
     /// Whether an inhibition rule mutes the alert.
     pub inhibited: bool,
+}
+
+/// The name of Reprieve's own alert for a tenant that is down.
+pub const TENANT_DOWN: &str = "ReprieveTenantDown";
+
+impl Alert {
+    pub fn name(&self) -> &str {
+        self.labels.get("alertname").map_or("", String::as_str)
+    }
+
+    /// Whether it comes from one of Reprieve's rules.
+    pub fn is_ours(&self) -> bool {
+        self.name().starts_with("Reprieve")
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

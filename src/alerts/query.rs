@@ -11,17 +11,13 @@ use reqwest::header::{ACCEPT, CACHE_CONTROL, DATE};
 use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 
-use super::alert_credentials::Credentials;
+use super::credentials::Credentials;
+use super::facts::{Alert, AlertResponse, AlertResponses};
 use crate::cluster::client::own_secret;
 use crate::cluster::runtime::metrics::Source;
 use crate::cluster::{Context, chain};
-use crate::deletion::facts::PolicyFacts;
-use crate::deletion::facts::alerts::{Alert, AlertResponse, AlertResponses, sources};
-use crate::kinds::{Alertmanager, Plan, Time};
+use crate::kinds::{Alertmanager, Time};
 
-/// The maximum age of a cached response while a request waits for approvals or its retention
-/// window.
-const MAX_RESPONSE_AGE: Duration = Duration::from_secs(5);
 /// The maximum size of a response, in bytes.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Queries every state, so that silenced, inhibited and unprocessed alerts are included.
@@ -43,26 +39,8 @@ struct State {
 }
 
 impl Sources {
-    /// Queries the Alertmanagers that apply to a plan. Returns nothing if there is no plan yet, so
-    /// that a dry run does not wait for them. Set `starts_purge` to bypass the cache before a
-    /// purge.
-    pub async fn query_for_plan(
-        &self,
-        ctx: &Context,
-        plan: Option<&Plan>,
-        policies: &BTreeMap<String, PolicyFacts>,
-        starts_purge: bool,
-    ) -> AlertResponses {
-        let Some(head) = plan.and_then(|plan| plan.head.as_ref()) else { return vec![] };
-        // Use the planned policy and the current policies of the Sites.
-        let now = policies.values().map(|policy| policy.spec.alerts.as_ref());
-        let wanted = sources(std::iter::once(head.policy.alerts.as_ref()).chain(now));
-        self.query_all(ctx, wanted, if starts_purge { Duration::ZERO } else { MAX_RESPONSE_AGE })
-            .await
-    }
-
     /// Returns responses to queries that were sent at most `max_age` ago.
-    async fn query_all(
+    pub async fn query_all(
         &self,
         ctx: &Context,
         sources: Vec<Alertmanager>,
@@ -219,6 +197,7 @@ fn client(ca: Option<&[u8]>, cached: &mut Cached) -> Result<Client, String> {
 #[serde(rename_all = "camelCase")]
 struct GettableAlert {
     labels: BTreeMap<String, String>,
+    starts_at: Option<DateTime<Utc>>,
     updated_at: DateTime<Utc>,
     status: AlertStatus,
 }
@@ -234,11 +213,12 @@ fn parse(body: &[u8]) -> Result<Vec<Alert>, String> {
     let invalid = |why: String| format!("an invalid alert list: {why}");
     let all: Vec<GettableAlert> =
         serde_json::from_slice(body).map_err(|error| invalid(error_position(&error)))?;
-    let alert = |GettableAlert { labels, updated_at, status }: GettableAlert| {
+    let alert = |GettableAlert { labels, starts_at, updated_at, status }: GettableAlert| {
         let known = ["active", "suppressed", "unprocessed"].contains(&status.state.as_str());
         let inhibited = status.inhibited_by.is_some_and(|by| !by.is_empty());
+        let started = starts_at.unwrap_or(updated_at).into();
         known
-            .then(|| Alert { labels, updated: updated_at.into(), inhibited })
+            .then(|| Alert { labels, started, updated: updated_at.into(), inhibited })
             .ok_or_else(|| invalid(format!("unknown alert state {:?}", status.state)))
     };
     all.into_iter().map(alert).collect()
