@@ -320,7 +320,7 @@ fn expect_sites_queued_first(records: &[AuditRecord]) {
         assert_eq!(site, expected, "queue position {place}");
     }
     // Each Site needs a fixed number of writes (create, state, queue position, release, annotation,
-    // state, verdict, its condition), not one per object.
+    // state, and up to two verdicts with their conditions), not one per object.
     eprintln!("         writes per Site: {:.1}", writes as f64 / SITES as f64);
-    assert!(writes <= 11 * SITES, "writes of Sites: {writes}");
+    assert!(writes <= 13 * SITES, "writes of Sites: {writes}");
 }
