@@ -57,7 +57,7 @@ impl Bench {
         let meter = Meter::start(&sandbox, Some(&operator))?;
         tokio::time::sleep(QUIET).await;
         let quiet = meter.stop("quiet", sites, &operator)?;
-        let writes = quiet.requests("patch sites/status");
+        let writes = quiet.requests("patch sites status");
         self.record(quiet)?;
         ensure!(writes == 0, "{writes} statuses of healthy Sites were written");
         self.status(&sandbox, &operator, sites).await?;
