@@ -35,6 +35,7 @@ fn stable(screen: &str) -> String {
         ),
         (r"pvc-[-0-9a-f]{36}|restore/\S+", "NAME"),
         (r"\d{4}-\d\d-\d\dT\S+|(\d+ \w{3} )?\d\d:\d\d( UTC| \(\S+ UTC\))", "TIME"),
+        (r"(\d+ \w{3} )?\d\d:\d\d(:\d\d)?", "TIME"),
         (r"\s+", " "),
     ];
     rules.iter().fold(screen.to_owned(), |text, (pattern, to)| {
