@@ -29,9 +29,9 @@ spec:
       scope: Namespaced
   validations:
   - expression: >-
-      variables.isChurn || variables.isController || !variables.isFrozen ||
-      variables.isTemporary || variables.isCleanUp && !variables.isProbe ||
-      variables.isRevocation || variables.isExempt
+      variables.isChurn || variables.isController || variables.isApp &&
+      !variables.isProbe || !variables.isFrozen || variables.isTemporary || variables.isCleanUp &&
+      !variables.isProbe || variables.isRevocation || variables.isExempt
     message: the circuit breaker has frozen deletions in all Sites
     messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. To reverse the damage, run the kubectl reprieve undo command that kubectl reprieve status shows. If the removal is intended, announce it: kubectl reprieve unfreeze --reason TEXT --for 1h'"
     reason: Forbidden
@@ -57,10 +57,9 @@ spec:
   - expression: "authorizer.serviceAccount('reprieve-system', 'reprieve-breaker').group('reprieve.dev').resource('freezes') .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()"
     name: isExempt
   - expression: >-
-      variables.isApp && !variables.isProbe || request.userInfo.username in
-      ['system:serviceaccount:reprieve-system:reprieve', 'system:kube-controller-manager',
-      'system:serviceaccount:kube-system:namespace-controller',
-      'system:serviceaccount:kube-system:generic-garbage-collector']
+      request.userInfo.username in ['system:serviceaccount:reprieve-system:reprieve',
+      'system:kube-controller-manager',
+      'system:serviceaccount:kube-system:namespace-controller', 'system:serviceaccount:kube-system:generic-garbage-collector']
     name: isController
   - expression: >-
       oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod') ||
@@ -70,6 +69,10 @@ spec:
       || (oldObject.metadata.name.startsWith('sh.helm.release.') &&
       oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])
     name: isTemporary
+  - expression: >-
+      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
+      'kubernetes.io/service-account-token'
+    name: isToken
   - expression: >-
       request.userInfo.username.startsWith('system:serviceaccount:') &&
       (variables.resource == 'policy/poddisruptionbudgets' ||
@@ -83,8 +86,7 @@ spec:
     name: isCleanUp
   - expression: >-
       variables.resource == 'rbac.authorization.k8s.io/rolebindings' ||
-      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
-      'kubernetes.io/service-account-token'
+      variables.isToken
     name: isRevocation
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -13,7 +13,7 @@ pub const RUNBOOKS: &str = "docs/runbooks";
 /// installed both through the API and as a static file.
 const DENIALS: &str = concat!(
     "max by (rule) (label_replace(sum by (policy) (increase(",
-    r#"apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-fence.*",enforcement_action="deny"}[10m]"#,
+    r#"apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-(fence|hold).*",enforcement_action="deny"}[10m]"#,
     r#")), "rule", "$1", "policy", "(reprieve-[a-z-]+).*"))"#
 );
 /// The denials that the operator's own probes cause.

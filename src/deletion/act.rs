@@ -24,7 +24,7 @@ use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, chain, create_if_absent, delete_if_unchanged,
     patch_if_unchanged, set_finalizer,
 };
-use crate::hold::fence;
+use crate::hold::fence::{self, Operation};
 use crate::hold::write::apply_edit;
 use crate::kinds::{
     App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
@@ -82,6 +82,9 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
                 // When an entity returns to `Held`, these writes make an in-flight DELETE conflict.
                 // If the DELETE was faster, they conflict instead.
                 unmark_parts(ctx, facts, entity).await?;
+                for namespace in site_of(facts, entity).iter().flat_map(|site| &site.namespaces) {
+                    fence::keep_objects(ctx, namespace, Operation::of(&facts.request)).await?;
+                }
                 mark_entity(ctx, entity, Some(deletion)).await?;
             }
             Effect::Edit(edit) => collect_refusal(apply_edit(ctx, edit).await, &mut done.refused)?,

@@ -5,6 +5,7 @@ pub const DELETE_NAMESPACES: &str = "reprieve-delete-namespaces";
 pub const NAMESPACE_MARKS: &str = "reprieve-namespace-marks";
 pub const DELETE_CRDS: &str = "reprieve-delete-crds";
 pub const FREEZE: &str = "reprieve-freeze";
+pub const HOLD: &str = "reprieve-hold";
 pub const FENCE: &str = "reprieve-fence";
 pub const CHANGE_CRDS: &str = "reprieve-change-crds";
 pub const DELETE_BACKUPS: &str = "reprieve-delete-backups";

@@ -19,7 +19,7 @@ fn every_policy_fails_closed_without_exemptions() {
         assert!(constraints.get("excludeResourceRules").is_none());
         assert_eq!(
             constraints["namespaceSelector"] == json!({}),
-            ![policy::FREEZE, policy::FENCE].contains(&policy.name.as_str())
+            ![policy::FREEZE, policy::HOLD, policy::FENCE].contains(&policy.name.as_str())
         );
         assert_eq!(constraints["objectSelector"], json!({}));
         if policy.kind == GuardKind::ValidatingAdmissionPolicy {

@@ -275,5 +275,7 @@ pub const LABEL_ON_CHANGE: &str = "reprieve.dev/on-change";
 pub const LABEL_FENCED: &str = "reprieve.dev/fenced";
 /// Prefix of the annotation that records a fence on a namespace. The UID of its operation follows.
 pub const FENCE_PREFIX: &str = "fence.reprieve.dev/";
+/// The word in the annotation of a fence that forbids deletions in the namespace.
+pub const FENCE_ALL: &str = "*";
 /// Annotation that an object has for a moment after a fence, so that its controller tries again.
 pub const ANNOTATION_WOKEN: &str = "reprieve.dev/woken";

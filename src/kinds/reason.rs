@@ -401,8 +401,8 @@ reasons! {
     WindowPassed: None,
     /// The retention window has not started.
     WindowNotBegun: Some(
-        "Check the `BackedUp` condition. The window starts when every entity is backed up and \
-         held."
+        "Check the conditions `BackedUp` and `Quarantined`. The window starts when every entity is \
+         backed up and has stopped."
     ),
     /// The retention window has started and has not elapsed.
     WindowRunning: Some(
@@ -485,7 +485,7 @@ reasons! {
     /// The hold has stopped every Pod.
     WorkloadsStopped: None,
     /// Pods keep running during the hold, so their users will not notice the coming deletion.
-    PodsRunning: Some("Stop the owners that the message names, if you want the hold to test their absence."),
+    PodsRunning: Some("Stop the owners that the message names. The retention window waits for those that the plan does not list in `runsOn`, and for unfinished rollouts."),
     /// The request has ended, and the workloads that its hold stopped are started again.
     WorkloadsStarted: None,
     /// Another client reactivated a held workload.

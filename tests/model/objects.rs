@@ -80,6 +80,7 @@ pub fn site(index: usize, age: u8) -> SiteFacts {
             is_block: false,
         }],
         held: vec![held("Deployment", HeldKind::Deployment, Some(name), json!({ "replicas": 2 }))],
+        pods: Some(vec![]),
         ..SiteFacts::of(from(site), vec![from(namespace)])
     }
 }

@@ -1859,9 +1859,9 @@ spec:
       scope: Namespaced
   validations:
   - expression: >-
-      variables.isChurn || variables.isController || !variables.isFrozen ||
-      variables.isTemporary || variables.isCleanUp && !variables.isProbe ||
-      variables.isRevocation || variables.isExempt
+      variables.isChurn || variables.isController || variables.isApp &&
+      !variables.isProbe || !variables.isFrozen || variables.isTemporary || variables.isCleanUp &&
+      !variables.isProbe || variables.isRevocation || variables.isExempt
     message: the circuit breaker has frozen deletions in all Sites
     messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. To reverse the damage, run the kubectl reprieve undo command that kubectl reprieve status shows. If the removal is intended, announce it: kubectl reprieve unfreeze --reason TEXT --for 1h'"
     reason: Forbidden
@@ -1887,10 +1887,9 @@ spec:
   - expression: "authorizer.serviceAccount('reprieve-system', 'reprieve-breaker').group('reprieve.dev').resource('freezes') .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()"
     name: isExempt
   - expression: >-
-      variables.isApp && !variables.isProbe || request.userInfo.username in
-      ['system:serviceaccount:reprieve-system:reprieve', 'system:kube-controller-manager',
-      'system:serviceaccount:kube-system:namespace-controller',
-      'system:serviceaccount:kube-system:generic-garbage-collector']
+      request.userInfo.username in ['system:serviceaccount:reprieve-system:reprieve',
+      'system:kube-controller-manager',
+      'system:serviceaccount:kube-system:namespace-controller', 'system:serviceaccount:kube-system:generic-garbage-collector']
     name: isController
   - expression: >-
       oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod') ||
@@ -1900,6 +1899,10 @@ spec:
       || (oldObject.metadata.name.startsWith('sh.helm.release.') &&
       oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])
     name: isTemporary
+  - expression: >-
+      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
+      'kubernetes.io/service-account-token'
+    name: isToken
   - expression: >-
       request.userInfo.username.startsWith('system:serviceaccount:') &&
       (variables.resource == 'policy/poddisruptionbudgets' ||
@@ -1913,8 +1916,7 @@ spec:
     name: isCleanUp
   - expression: >-
       variables.resource == 'rbac.authorization.k8s.io/rolebindings' ||
-      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
-      'kubernetes.io/service-account-token'
+      variables.isToken
     name: isRevocation
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -1928,6 +1930,97 @@ metadata:
   name: reprieve-freeze
 spec:
   policyName: reprieve-freeze
+  validationActions:
+  - Deny
+  - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-hold
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector:
+      matchLabels:
+        reprieve.dev/fenced: "true"
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - "*"
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - "*"
+      scope: Namespaced
+  validations:
+  - expression: >-
+      variables.isChurn || variables.isController || variables.isApp ||
+      size(variables.holds) == 0 || variables.isTemporary || variables.isOwned || variables.isToken
+      || has(namespaceObject.metadata.deletionTimestamp)
+    message: a DeletionRequest holds the Site
+    messageExpression: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes them, so remove their files from Git after it. For its date: kubectl get ' + variables.holds[0][0].lowerAscii()"
+    reason: Forbidden
+  variables:
+  - expression: request.resource.group + '/' + request.resource.resource
+    name: resource
+  - expression: >-
+      request.resource.group == 'reprieve.dev' || variables.resource in [ '/pods',
+      '/events', '/endpoints', 'events.k8s.io/events', 'apps/replicasets',
+      'apps/controllerrevisions', 'batch/jobs', 'coordination.k8s.io/leases',
+      'discovery.k8s.io/endpointslices']
+    name: isChurn
+  - expression: >-
+      request.userInfo.username == 'system:serviceaccount:' + request.namespace +
+      ':reprieve-app'
+    name: isApp
+  - expression: >-
+      request.userInfo.username in ['system:serviceaccount:reprieve-system:reprieve',
+      'system:kube-controller-manager',
+      'system:serviceaccount:kube-system:namespace-controller', 'system:serviceaccount:kube-system:generic-garbage-collector']
+    name: isController
+  - expression: >-
+      oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod') ||
+      'helm.sh/hook' in oldObject.metadata.?annotations.orValue({}) ||
+      oldObject.metadata.?annotations[?'argocd.argoproj.io/hook'].orValue('').contains('Sync') ||
+      oldObject.metadata.?labels[?'cert-manager.io/next-private-key'].orValue('') == 'true'
+      || (oldObject.metadata.name.startsWith('sh.helm.release.') &&
+      oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])
+    name: isTemporary
+  - expression: >-
+      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
+      'kubernetes.io/service-account-token'
+    name: isToken
+  - expression: namespaceObject.metadata.?annotations.orValue({})
+    name: annotations
+  - expression: >-
+      variables.annotations.filter(key, key.startsWith('fence.reprieve.dev/'))
+      .map(key, variables.annotations[key].split(' ')).filter(words, '*' in words)
+    name: holds
+  - expression: >-
+      request.userInfo.username.startsWith('system:serviceaccount:') &&
+      oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.?controller.orValue(false))
+    name: isOwned
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-hold
+spec:
+  policyName: reprieve-hold
   validationActions:
   - Deny
   - Audit

@@ -262,7 +262,7 @@ spec:
         summary: Policy {{ $labels.rule }} denied {{ $value | humanize }} requests in 10 minutes
       expr: >-
         (max by (rule) (label_replace(sum by (policy)
-        (increase(apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-fence.*",enforcement_action="deny"}[10m])), "rule", "$1", "policy", "(reprieve-[a-z-]+).*")) - on (rule) (sum by (rule) (label_replace(increase(reprieve_guard_probes_total[10m]), "rule", "$1", "policy", "(.*)")) or 0 * max by (rule) (label_replace(sum by (policy) (increase(apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-fence.*",enforcement_action="deny"}[10m])), "rule", "$1", "policy", "(reprieve-[a-z-]+).*")))) > 20
+        (increase(apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-(fence|hold).*",enforcement_action="deny"}[10m])), "rule", "$1", "policy", "(reprieve-[a-z-]+).*")) - on (rule) (sum by (rule) (label_replace(increase(reprieve_guard_probes_total[10m]), "rule", "$1", "policy", "(.*)")) or 0 * max by (rule) (label_replace(sum by (policy) (increase(apiserver_validating_admission_policy_check_total{policy=~"reprieve-.+",policy!~"reprieve-(fence|hold).*",enforcement_action="deny"}[10m])), "rule", "$1", "policy", "(reprieve-[a-z-]+).*")))) > 20
       labels:
         severity: warning
     - alert: ReprieveAlertSourceDown

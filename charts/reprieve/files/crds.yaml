@@ -2681,9 +2681,9 @@ spec:
                           type: array
                         runsOn:
                           description: |-
-                            The top owners of the Pods that keep running during the hold, as `Kind/namespace/name`. Before
-                            the hold, this is a prediction. During the hold, it is observed. Truncated to fit the status. Not in
-                            the digest.
+                            The top owners of the Pods that the hold cannot stop, as `Kind/namespace/name`. The retention window waits for
+                            all others, and for unfinished rollouts. It does not grow after the first approval. Truncated to fit the
+                            status. Not in the digest.
                           items:
                             type: string
                           type: array
@@ -3722,7 +3722,9 @@ spec:
                     format: date-time
                     type: string
                   startTime:
-                    description: When the window started, which is when every entity was backed up and held.
+                    description: >-
+                      When the window started, which is when every entity was backed up and had
+                      stopped.
                     format: date-time
                     type: string
                 required:

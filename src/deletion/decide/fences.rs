@@ -3,12 +3,12 @@
 use kube::ResourceExt;
 
 use super::decision::Effect;
+use super::quarantine;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::pods::PodGroup;
 use crate::deletion::gates::input::GateInput;
 use crate::hold::fence::{Fence, Operation, Order};
-use crate::hold::operated::SHUTDOWN_SECONDS;
 use crate::hold::workload::HeldObject;
 
 pub(super) fn raise(input: &GateInput<'_>, live: LiveEntity<'_>) -> Vec<Effect> {
@@ -44,8 +44,7 @@ pub(super) fn is_fenced(live: LiveEntity<'_>, workload: &HeldObject, request_uid
 
 /// Whether the owner of these Pods is asked to stop them, and nobody has reversed that.
 fn is_stopping(input: &GateInput<'_>, live: LiveEntity<'_>, group: &PodGroup) -> bool {
-    let is_overdue =
-        input.retention.iter().any(|it| input.now.seconds_since(it.start_time) >= SHUTDOWN_SECONDS);
+    let is_overdue = quarantine::is_overdue(input);
     if let Some(workload) = live.scalable_owner(group) {
         return match workload.is_scaled_down() {
             true => !is_overdue,

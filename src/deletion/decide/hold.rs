@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::decision::{
-    Decision, Effect, REQUEUE_BUSY, REQUEUE_IDLE, first_closed, hold_mark, set_progress_conditions,
-    target, without_command,
+    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_BUSY, REQUEUE_IDLE, first_closed, hold_mark,
+    set_progress_conditions, target, without_command,
 };
-use super::protection::{backups, retain_and_quarantine};
-use super::quarantine::report_running;
+use super::protection::{backups, may_stop, retain_and_quarantine};
+use super::quarantine::{is_overdue, report_running};
 use crate::cluster::EventRecord;
 use crate::deletion::gates::input::{GateInput, clocks_disagree, window_end};
 use crate::deletion::plan::summary;
@@ -32,31 +32,10 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
     let backed_up = status.conditions.is_true(ConditionType::BackedUp);
     effects.extend(retain_and_quarantine(input, &status, &mut events));
     effects.extend(backups(input));
-    let mut requeue = REQUEUE_IDLE;
-    // Start the window only after every entity is backed up and observed as held.
-    let starts = backed_up && all_held && status.retention.is_none();
-    if let Some(window) = new_window(input).filter(|_| starts) {
-        let text = format!("backed up and held until {}", window.end_time);
-        events.push(EventRecord::normal(Reason::Held, text));
-        status.retention = Some(window);
-        requeue = Duration::ZERO;
-    }
+
     let missing = first_closed(&status);
-    match &missing {
-        None => {
-            status.state = Some(RequestState::Purging);
-            requeue = Duration::ZERO;
-        }
-        Some(_) if !effects.is_empty() || !backed_up => requeue = REQUEUE_BUSY,
-        Some(_) => {
-            if let Some(window) = &status.retention {
-                let left = window_end(input, window).seconds_since(input.now).max(1);
-                requeue = requeue.min(Duration::from_secs(left.unsigned_abs()));
-            }
-        }
-    }
-    let message = match missing {
-        Some((_, message)) => without_command(&message),
+    let message = match &missing {
+        Some((_, message)) => without_command(message),
         None => "all gates are open; starting the purge".to_owned(),
     };
     let names = summary::names(&input.plan.entities);
@@ -64,13 +43,44 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
         true => message,
         false => format!("{names}: {message}"),
     });
-    // While edits are pending, their workloads have had no time to stop.
-    if status.retention.is_some()
-        && !effects.iter().any(|effect| matches!(effect, Effect::Edit(_) | Effect::Fence(_)))
-    {
-        report_running(input, &mut status);
+
+    let mut awaited = None;
+    if all_held && may_stop(&status) {
+        let is_stopping = effects.iter().any(|it| matches!(it, Effect::Edit(_) | Effect::Fence(_)));
+        awaited =
+            report_running(input, &mut status, is_stopping).filter(|_| status.retention.is_none());
     }
-    set_progress_conditions(input, &mut status, !effects.is_empty() || !backed_up, None);
+
+    let is_busy = !effects.is_empty() || !backed_up;
+    let starts = backed_up && all_held && awaited.is_none() && status.retention.is_none();
+    let mut requeue = REQUEUE_IDLE;
+    if starts && let Some(window) = new_window(input) {
+        let text = format!("backed up and held until {}", window.end_time);
+        events.push(EventRecord::normal(Reason::Held, text));
+        status.retention = Some(window);
+        requeue = Duration::ZERO;
+    } else if missing.is_none() {
+        status.state = Some(RequestState::Purging);
+        requeue = Duration::ZERO;
+    } else if is_busy {
+        requeue = REQUEUE_BUSY;
+    } else if let Some(window) = &status.retention {
+        let left = window_end(input, window).seconds_since(input.now).max(1);
+        requeue = requeue.min(Duration::from_secs(left.unsigned_abs()));
+    } else if awaited.is_some() && !is_overdue(input) {
+        requeue = REQUEUE_BLOCKED;
+    }
+
+    let is_busy = is_busy || awaited.is_some();
+    if backed_up && let Some(why) = &awaited {
+        status.message = Some(format!("{names}: {why}"));
+    }
+    set_progress_conditions(
+        input,
+        &mut status,
+        is_busy,
+        awaited.filter(|_| backed_up && is_overdue(input)),
+    );
     Decision { effects, status, events, requeue: Some(requeue) }
 }
 

@@ -267,12 +267,19 @@ fn plan(facts: &Facts, scope: &Scope, before: Option<&Plan>, now: Time) -> Plan 
         Some(before) => planned_time = before.planned_time.or(planned_time),
         None => digest = seal(facts, &mut head, &scope.entities),
     }
+    let mut entities = scope.entities.clone();
+    // Only what the approvers have seen may keep running.
+    if has_approval_for(facts, &digest) {
+        for (entity, seen) in entities.iter_mut().zip(before.iter().flat_map(|it| &it.entities)) {
+            entity.runs_on.retain(|owner| seen.runs_on.contains(owner));
+        }
+    }
     Plan {
         digest: Some(digest),
         planned_time,
         head: Some(head),
         totals: Some(totals(&scope.entities)),
-        entities: scope.entities.clone(),
+        entities,
         synced_workloads: scope.synced_workloads(facts),
         refusals: vec![],
         refusal_counts: vec![],

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 
 use super::decision::Effect;
 use super::fences;
-use super::quarantine::stops_workloads;
+use super::quarantine::{stopping_since, stops_workloads};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EventRecord, ObjectVersion};
@@ -29,6 +29,16 @@ const MAX_EDITS: usize = 500;
 /// A fence takes several requests.
 const MAX_FENCES: usize = 20;
 
+/// Whether the first backups exist, so that the workloads can stop.
+pub(super) fn may_stop(status: &DeletionRequestStatus) -> bool {
+    // A PVC without a snapshot can be copied only after its workload has stopped.
+    // The final backup closes that gate again, and the hold stays in force meanwhile.
+    stopping_since(status).is_some()
+        || status.conditions.get(ConditionType::BackedUp).is_some_and(|gate| {
+            gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
+        })
+}
+
 /// Retains the volumes and external data of pending entities, and stops their workloads once all
 /// are backed up. Reverted changes are reapplied a few times, with an event for a reactivated
 /// workload.
@@ -37,12 +47,7 @@ pub(super) fn retain_and_quarantine(
     status: &DeletionRequestStatus,
     events: &mut Vec<EventRecord>,
 ) -> Vec<Effect> {
-    // A PVC without a snapshot can be copied only after its workload has stopped.
-    // The final backup closes that gate again, and the hold stays in force meanwhile.
-    let backed_up = status.retention.is_some()
-        || status.conditions.get(ConditionType::BackedUp).is_some_and(|gate| {
-            gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
-        });
+    let backed_up = may_stop(status);
     let uid = input.facts.request_uid();
     let stops = stops_workloads(input);
     let mut orders = vec![];

@@ -12,7 +12,7 @@ mod planned;
 pub mod pods;
 pub mod purge_ledger;
 pub mod request;
-mod running;
+pub(crate) mod running;
 pub mod stored_data;
 pub(crate) mod warn_mode;
 

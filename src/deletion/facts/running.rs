@@ -7,6 +7,13 @@ use super::pods::PodGroup;
 use crate::cluster::objects::disks::users::ClaimUser;
 use crate::hold::workload::{HeldKind, HeldObject};
 
+/// The top owner of Pods that run during a hold.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Running {
+    pub owner: String,
+    pub is_rolling_out: bool,
+}
+
 impl<'a> LiveEntity<'a> {
     pub(crate) fn pods(self) -> Option<impl Iterator<Item = &'a PodGroup>> {
         let own = self.own_uids();
@@ -64,7 +71,9 @@ impl<'a> LiveEntity<'a> {
         let unstopped = pods().filter(|group| {
             !is_paused(&group.owners)
                 && self.fenceable(group).is_empty()
-                && self.scalable_owner(group).is_none_or(|it| it.between_revisions)
+                && self
+                    .scalable_owner(group)
+                    .is_none_or(|it| it.between_revisions || it.synced_by.is_some())
         });
         // A workload without Pods can get some during the hold.
         let idle = self.still_running().filter(|workload| {
@@ -79,10 +88,14 @@ impl<'a> LiveEntity<'a> {
     }
 
     /// Returns what is running and not about to stop. `None` if the Pods were not read.
-    pub(crate) fn observed_to_run(self) -> Option<Vec<String>> {
-        let is_stopping =
-            |group: &PodGroup| self.scalable_owner(group).is_some_and(HeldObject::is_scaled_down);
-        let names = self.pods()?.filter(|group| !is_stopping(group)).map(|it| it.top_owner.clone());
-        Some(names.collect::<BTreeSet<_>>().into_iter().collect())
+    pub(crate) fn observed_to_run(self) -> Option<BTreeSet<Running>> {
+        let running = |group: &PodGroup| {
+            let workload = self.scalable_owner(group);
+            let is_rolling_out =
+                workload.is_some_and(|it| it.between_revisions && !it.was_stopped());
+            let is_stopping = workload.is_some_and(HeldObject::is_scaled_down);
+            (!is_stopping).then(|| Running { owner: group.top_owner.clone(), is_rolling_out })
+        };
+        Some(self.pods()?.filter_map(running).collect())
     }
 }

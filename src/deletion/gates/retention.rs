@@ -13,7 +13,7 @@ pub(super) fn retention_elapsed(input: &GateInput<'_>) -> Verdict {
             }
             RequestState::Held | RequestState::Purging => Verdict::closed(
                 Reason::WindowNotBegun,
-                "the retention window starts when every entity is backed up and held",
+                "the retention window starts when every entity is backed up and has stopped",
             ),
             _ => Verdict::deferred(),
         };

@@ -325,23 +325,6 @@ fn shorten(entities: &mut [PlanEntity]) {
     }
 }
 
-/// Replaces `runs_on` of each entity, with as many names as the other lists leave room for.
-pub(crate) fn set_running(entities: &mut [PlanEntity], running: Vec<Vec<String>>) {
-    let others = |it: &PlanEntity| {
-        it.disks.len()
-            + it.scratch.len()
-            + it.finalizers.len()
-            + it.serves.len()
-            + it.referenced_by.len()
-    };
-    let mut left = MAX_NAMES.saturating_sub(entities.iter().map(others).sum());
-    for (entity, mut names) in entities.iter_mut().zip(running) {
-        names.truncate(left);
-        left -= names.len();
-        entity.runs_on = names;
-    }
-}
-
 /// Shortens the longest lists of external resources, so that every entity keeps some names.
 fn limit_external(entities: &mut [PlanEntity]) {
     let total = |limit: usize| entities.iter().map(|e| e.external.len().min(limit)).sum::<usize>();

@@ -59,6 +59,7 @@ pub fn site_with(name: &str, extra: Value) -> SiteFacts {
         apps: vec![app(name, "wiki")],
         claims: vec![claim(name, "data", "Retain")],
         held: vec![workload("Deployment", name, "web", json!({ "replicas": 2 }))],
+        pods: Some(vec![]),
         ..SiteFacts::of(site, vec![namespace(name, name)])
     }
 }

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 50] {
+fn constants() -> [(&'static str, String); 51] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -25,6 +25,7 @@ fn constants() -> [(&'static str, String); 50] {
         text("$LABEL_SITE", names::LABEL_SITE),
         text("$LABEL_FENCED", names::LABEL_FENCED),
         text("$FENCE_PREFIX", names::FENCE_PREFIX),
+        text("$FENCE_ALL", names::FENCE_ALL),
         text("$LABEL_IN_USE", names::LABEL_IN_USE),
         text("$LABEL_KEPT", names::LABEL_KEPT),
         text("$LABEL_SNAPSHOT_FOR", names::LABEL_SNAPSHOT_FOR),

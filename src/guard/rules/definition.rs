@@ -55,7 +55,7 @@ pub(super) struct Policy<'a> {
     pub name: &'static str,
     pub matches: &'static [Match],
     /// Evaluated lazily, when a check or message first uses them.
-    pub variables: &'static [(&'static str, &'static str)],
+    pub variables: &'a [(&'static str, &'static str)],
     pub checks: &'a [Check],
 }
 

@@ -4,6 +4,7 @@
 
 use serde_json::json;
 
+use super::churn::{IS_APP, IS_CHURN, IS_CONTROLLER, IS_TEMPORARY, IS_TOKEN, RESOURCE};
 use super::definition::{Check, Match, Policy};
 use crate::guard::object::{GuardObject, GuardPolicy};
 use crate::guard::policy;
@@ -14,14 +15,9 @@ pub(super) fn freeze() -> GuardPolicy {
         name: policy::FREEZE,
         matches: &[Match { group: "*", resources: &["*"], operations: &["DELETE"] }],
         variables: &[
-            ("resource", "request.resource.group + '/' + request.resource.resource"),
-            (
-                "isChurn",
-                "request.resource.group == '$GROUP' || variables.resource in [
-                 '/pods', '/events', '/endpoints', 'events.k8s.io/events', 'apps/replicasets', 'apps/controllerrevisions',
-                 'batch/jobs', 'coordination.k8s.io/leases', 'discovery.k8s.io/endpointslices']",
-            ),
-            ("isApp", "request.userInfo.username == '$SERVICE_ACCOUNT_PREFIX' + request.namespace + ':$APP_ACCOUNT'"),
+            RESOURCE,
+            IS_CHURN,
+            IS_APP,
             ("isProbe", "variables.isApp && request.dryRun && request.resource.resource == 'serviceaccounts' && oldObject.metadata.name == '$APP_ACCOUNT'"),
             (
                 "isFrozen",
@@ -34,21 +30,9 @@ pub(super) fn freeze() -> GuardPolicy {
                 "$FREEZES
                  .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()",
             ),
-            // Refusing the cluster's own controllers would only postpone their deletions.
-            (
-                "isController",
-                "variables.isApp && !variables.isProbe || request.userInfo.username in ['$OPERATOR_USER', '$CONTROLLER_MANAGER',
-                 '$NAMESPACE_CONTROLLER', 'system:serviceaccount:kube-system:generic-garbage-collector']",
-            ),
-            (
-                "isTemporary",
-                "oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod')
-                 || 'helm.sh/hook' in oldObject.metadata.?annotations.orValue({})
-                 || oldObject.metadata.?annotations[?'argocd.argoproj.io/hook'].orValue('').contains('Sync')
-                 || oldObject.metadata.?labels[?'cert-manager.io/next-private-key'].orValue('') == 'true'
-                 || (oldObject.metadata.name.startsWith('sh.helm.release.')
-                 && oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])",
-            ),
+            IS_CONTROLLER,
+            IS_TEMPORARY,
+            IS_TOKEN,
             // A controller stops reconciling at a refusal, which can prevent a failover. The kinds
             // are listed, because an unknown one may stand for data.
             (
@@ -61,16 +45,13 @@ pub(super) fn freeze() -> GuardPolicy {
                  'argoproj.io/analysisruns', 'argoproj.io/experiments', 'cert-manager.io/certificaterequests',
                  'acme.cert-manager.io/orders', 'acme.cert-manager.io/challenges'])",
             ),
-            (
-                "isRevocation",
-                "variables.resource == 'rbac.authorization.k8s.io/rolebindings'
-                 || variables.resource == '/secrets' && oldObject.?type.orValue('') == '$TOKEN_SECRET'",
-            ),
+            ("isRevocation", "variables.resource == 'rbac.authorization.k8s.io/rolebindings' || variables.isToken"),
         ],
         checks: &[Check {
             what: "DELETE of a lasting object in a site namespace, during a [freeze](circuit-breaker.md#freeze)",
             who: "Reprieve, the garbage collector, the namespace controller and `breaker.exemptUsers`",
-            allow: "variables.isChurn || variables.isController || !variables.isFrozen || variables.isTemporary
+            allow: "variables.isChurn || variables.isController || variables.isApp && !variables.isProbe
+                 || !variables.isFrozen || variables.isTemporary
                  || variables.isCleanUp && !variables.isProbe || variables.isRevocation || variables.isExempt",
             message: "the circuit breaker has frozen deletions in all Sites",
             explain: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. \

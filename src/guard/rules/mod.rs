@@ -6,6 +6,7 @@
 mod accounts;
 mod advice;
 mod cel;
+mod churn;
 mod crds;
 mod defaults;
 mod definition;
@@ -13,6 +14,7 @@ mod drills;
 mod entities;
 mod fence;
 mod freeze;
+mod hold;
 mod legal_hold;
 mod literal;
 mod namespaces;
@@ -62,6 +64,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         accounts::operator_limits(),
         accounts::app_accounts(),
         freeze::freeze(),
+        hold::hold(),
         fence::fence(),
     ]
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use serde_json::Value;
 
-use super::facts::{Fence, Order};
+use super::facts::{Fence, Operation, Order};
 use super::probe::{Admission, admission_leaves};
 use super::wake;
 use crate::cluster::client::impersonate::delete_as_site;
@@ -61,14 +61,29 @@ pub async fn raise(ctx: &Context, order: &Order) -> Result<()> {
     Ok(())
 }
 
+/// Makes the guard refuse deletions in a namespace until the operation ends.
+pub async fn keep_objects(
+    ctx: &Context,
+    namespace: &Namespace,
+    operation: Operation,
+) -> Result<()> {
+    let fence = Fence::of(namespace, &operation.uid).unwrap_or(Fence::new(operation));
+    if fence.keeps_objects {
+        return Ok(());
+    }
+    record(ctx, &mut namespace.clone(), &Fence { keeps_objects: true, ..fence }).await
+}
+
 /// Lifts the fence of the operation with this UID, and makes the refused controllers try again.
 pub async fn lift(ctx: &Context, name: &str, uid: &str) -> Result<()> {
     let Some(mut namespace) = read(ctx, name).await? else { return Ok(()) };
     let Some(mut fence) = Fence::of(&namespace, uid) else { return Ok(()) };
 
     let claims = std::mem::take(&mut fence.claims);
-    let waiting = wake::waiting_for(ctx, name, &claims, &fence.affected.refused).await?;
-    fence.affected.refused.extend(waiting);
+    if !claims.is_empty() {
+        let waiting = wake::waiting_for(ctx, name, &claims, &fence.affected.refused).await?;
+        fence.affected.refused.extend(waiting);
+    }
     if fence.affected != Default::default() {
         record(ctx, &mut namespace, &fence).await?;
         admission_leaves(ctx, name, claims.last(), Admission::Fenced).await;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cluster::objects::disks::users::ClaimUser;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::names::{FENCE_PREFIX, LABEL_FENCED};
+use crate::kinds::names::{FENCE_ALL, FENCE_PREFIX, LABEL_FENCED};
 
 /// A Restore or a DeletionRequest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,11 +58,13 @@ impl Order {
     }
 }
 
-/// Its annotation has the words `Kind/name`, the names of the PVCs, and `affected` as JSON. The
-/// admission policy can split words, but cannot parse JSON.
+/// Its annotation has the words `Kind/name`, `*` if it keeps all objects, the names of the PVCs, and `affected` as
+/// JSON. An admission policy can split words, but cannot parse JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     pub operation: Operation,
+    /// Whether the guard refuses deletions in the namespace.
+    pub keeps_objects: bool,
     /// Empty while the fence is being raised or lifted.
     pub claims: BTreeSet<String>,
     pub affected: Affected,
@@ -79,7 +81,12 @@ pub struct Affected {
 
 impl Fence {
     pub fn new(operation: Operation) -> Self {
-        Self { operation, claims: BTreeSet::new(), affected: Affected::default() }
+        Self {
+            operation,
+            keeps_objects: false,
+            claims: BTreeSet::new(),
+            affected: Affected::default(),
+        }
     }
 
     pub fn all_in(namespace: &Namespace) -> impl Iterator<Item = Self> {
@@ -103,6 +110,7 @@ impl Fence {
         let mut words = text.split(' ');
         let (kind, name) = words.next().and_then(|it| it.split_once('/')).unwrap_or_default();
         let affected = words.next_back().and_then(|it| serde_json::from_str(it).ok());
+        let mut claims: BTreeSet<_> = words.map(str::to_owned).collect();
 
         Self {
             operation: Operation {
@@ -110,7 +118,8 @@ impl Fence {
                 name: name.to_owned(),
                 uid: uid.to_owned(),
             },
-            claims: words.map(str::to_owned).collect(),
+            keeps_objects: claims.remove(FENCE_ALL),
+            claims,
             affected: affected.unwrap_or_default(),
         }
     }
@@ -118,12 +127,18 @@ impl Fence {
     /// Returns the patch that records it, unless the namespace has that.
     pub fn patch(&self, namespace: &Namespace) -> Option<Value> {
         let Operation { kind, name, uid } = &self.operation;
-        let needs_label = !self.claims.is_empty() && !is_enforced_in(namespace);
+        let needs_label =
+            (self.keeps_objects || !self.claims.is_empty()) && !is_enforced_in(namespace);
         if Self::of(namespace, uid).as_ref() == Some(self) && !needs_label {
             return None;
         }
 
-        let claims: String = self.claims.iter().map(|claim| format!("{claim} ")).collect();
+        let words = self
+            .keeps_objects
+            .then_some(FENCE_ALL)
+            .into_iter()
+            .chain(self.claims.iter().map(String::as_str));
+        let claims: String = words.map(|word| format!("{word} ")).collect();
         let affected = json!(self.affected).to_string().replace(' ', "\\u0020");
         let mut patch = self.annotation(json!(format!("{kind}/{name} {claims}{affected}")));
         if needs_label || !namespace.labels().contains_key(LABEL_FENCED) {

@@ -9,5 +9,5 @@ pub mod orphans;
 mod probe;
 mod wake;
 
-pub use act::{lift, raise};
+pub use act::{keep_objects, lift, raise};
 pub use facts::{Fence, Operation, Order};

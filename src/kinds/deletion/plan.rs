@@ -179,9 +179,9 @@ pub struct PlanEntity {
     /// The number of custom resources that the hold pauses, such as KEDA ScaledObjects. Not in the digest.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub paused: i64,
-    /// The top owners of the Pods that keep running during the hold, as `Kind/namespace/name`. Before
-    /// the hold, this is a prediction. During the hold, it is observed. Truncated to fit the status. Not in
-    /// the digest.
+    /// The top owners of the Pods that the hold cannot stop, as `Kind/namespace/name`. The retention window waits for
+    /// all others, and for unfinished rollouts. It does not grow after the first approval. Truncated to fit the
+    /// status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs_on: Vec<String>,
     /// Workloads that lose their scratch volumes (emptyDir and generic ephemeral volumes) when they

@@ -387,7 +387,7 @@ pub struct Erased {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RetentionWindow {
-    /// When the window started, which is when every entity was backed up and held.
+    /// When the window started, which is when every entity was backed up and had stopped.
     pub start_time: Time,
     /// The earliest time at which the purge can start.
     pub end_time: Time,

@@ -87,6 +87,7 @@ impl Cluster {
             volumes: &Default::default(),
             members: &[],
             retired: none,
+            requested: none,
             gone_owners: none,
             include: &[],
             needed: BTreeSet::new(),

@@ -30,6 +30,8 @@ pub struct Facts<'a> {
     /// The creation time of each App that no DeletionRequest holds.
     pub apps: &'a HashMap<String, Option<Time>>,
     pub volumes: &'a HashMap<String, Volume>,
+    /// The volumes whose PVCs a DeletionRequest holds or has purged.
+    pub requested: &'a HashSet<String>,
     /// The existing PVCs of replicated databases.
     pub members: &'a [LiveMember],
     /// The volumes without which a kind that is declared as replicated has gone on.
@@ -222,8 +224,8 @@ impl<'a> Facts<'a> {
     fn is_purged(&self, version: &Version) -> bool {
         let is_gone =
             |app: &String| self.apps.get(app).is_none_or(|created| *created > Some(version.seen));
-        let is_held = |it: &Volume| it.holders.iter().any(|it| it.request_uid().is_some());
-        version.app.as_ref().is_some_and(is_gone) || self.volume(version).is_some_and(is_held)
+        version.app.as_ref().is_some_and(is_gone)
+            || version.volume.as_ref().is_some_and(|it| self.requested.contains(it))
     }
 
     /// Returns the purged objects, and those that the garbage collector has deleted with them.
@@ -303,7 +305,9 @@ mod tests {
     /// Returns the times of the versions that an undo from the time 100 to 200 restores.
     fn restored(versions: &[Version], live: &[Version], first_volume: Volume) -> Vec<i64> {
         let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
+        let requested = first_volume.holders.iter().map(|_| "1".to_owned()).collect();
         let facts = Facts {
+            requested: &requested,
             needed: Default::default(),
             events: None,
             since: at(100),

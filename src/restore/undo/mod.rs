@@ -13,6 +13,7 @@ pub mod observe;
 mod other_entries;
 mod replayed;
 pub(super) mod request;
+mod requested;
 mod routine;
 pub(super) mod site;
 

@@ -8,6 +8,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::databases::LiveMember;
+use super::requested::covers;
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::gaps::Coverage;
@@ -19,7 +20,7 @@ use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, During, Error, Pages, Result, list_where};
 use crate::journal::facts::{Body, Instance, Origin, Version};
-use crate::kinds::{App, Time};
+use crate::kinds::{App, DeletionRequest, Time};
 use crate::store::journal;
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
@@ -33,6 +34,8 @@ pub struct Disks {
     pub claims: HashMap<String, Vec<Version>>,
     /// The existing PVCs of replicated databases, by namespace.
     pub members: HashMap<String, Vec<LiveMember>>,
+    /// The volumes whose PVCs a DeletionRequest holds or has purged.
+    pub requested: HashSet<String>,
 }
 
 impl Disks {
@@ -71,6 +74,20 @@ impl Disks {
         };
         let kind = api_kind("v1", "PersistentVolume", "persistentvolumes", false);
         for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await.map_err(failed)?;
+
+        let holders = disks.volumes.values().flat_map(|it| &it.holders);
+        let uids: HashSet<_> = holders.filter_map(|it| it.request_uid()).collect();
+        if !uids.is_empty() {
+            let is_holder = |it: &DeletionRequest| it.uid().is_some_and(|uid| uids.contains(&*uid));
+            let requests =
+                list_where(&Api::all(ctx.client.clone()), "list DeletionRequests", is_holder)
+                    .await?;
+            let volumes = disks
+                .volumes
+                .values()
+                .filter(|it| requests.iter().any(|request| covers(request, it)));
+            disks.requested = volumes.map(|it| it.name.clone()).collect();
+        }
         Ok(disks)
     }
 

@@ -106,6 +106,7 @@ mod tests {
             volumes: &HashMap::new(),
             members: &[],
             retired: &Default::default(),
+            requested: &Default::default(),
             gone_owners: &["gone".to_owned()].into(),
             include: &[],
             earlier: &[],

@@ -494,6 +494,7 @@ impl<'a> SiteUndo<'a> {
             earlier: &self.earlier,
             versions: &self.deletions.versions,
             volumes: &self.undo.disks.volumes,
+            requested: &self.undo.disks.requested,
             live,
             apps,
             members,

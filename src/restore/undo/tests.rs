@@ -20,6 +20,7 @@ fn restored(journal: &[Value], live: &[Value]) -> String {
         apps: &HashMap::new(),
         gone_owners: &Default::default(),
         retired: &Default::default(),
+        requested: &Default::default(),
         include: &[],
         earlier: &[],
         volumes: &HashMap::new(),

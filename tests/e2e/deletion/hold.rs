@@ -313,6 +313,12 @@ async fn held_and_cancelled(stage: &TestCluster) {
         .admin
         .kubectl("delete pv disk-db-drr-0 --wait=false")
         .expect_denied(&["reprieve-kept-volumes"]);
+    // A prune would leave nothing for a cancellation to return.
+    for pruned in ["deploy web", "pvc data-db-drr-0", "configmap ruler"] {
+        let delete = format!("delete {pruned} -n acme --wait=false");
+        stage.admin.kubectl(&delete).expect_denied(&["reprieve-hold", "DeletionRequest/held"]);
+    }
+    stage.admin.kubectl("delete pod -l app=agent -n acme --wait=false").expect_ok();
     // Give the garbage collector time to delete the PVCs after the Pods have terminated.
     std::thread::sleep(Duration::from_secs(8));
     let claims = stage.admin.get("pvc -n acme");
@@ -332,6 +338,7 @@ async fn held_and_cancelled(stage: &TestCluster) {
         stage.admin.kubectl("get deploy,sts,rs,cronjob -n acme -o yaml --show-managed-fields");
     assert!(!owned.expect_ok().contains(names::HOLD_MANAGER), "a field is still owned by the hold");
     stage.admin.wait_until("site acme", "Active", |live| live["status"]["state"] == "Active");
+    stage.admin.kubectl("delete deploy web -n acme --dry-run=server").expect_ok();
 }
 
 fn changes_during_the_hold(stage: &TestCluster) {

@@ -126,10 +126,17 @@ pub async fn create_fixtures(c: &Cluster) {
     let scratch =
         object(json!({"metadata": {"name": "t-drill", "labels": {names::LABEL_DRILL: "u"}}}));
     namespaces.create(&post, &scratch).await.expect("a namespace");
-    let fenced =
-        object(json!({"metadata": {"name": "t-fenced", "labels": {names::LABEL_FENCED: "true"},
-        "annotations": {"fence.reprieve.dev/u": "Restore/back data wal {}"}}}));
+    let fenced = object(
+        json!({"metadata": {"name": "t-fenced", "labels": {names::LABEL_FENCED: "true"},
+        "annotations": {"fence.reprieve.dev/u": "Restore/back data wal {}", "fence.reprieve.dev/h": "DeletionRequest/leave * {}"}}}),
+    );
     namespaces.create(&post, &fenced).await.expect("a namespace");
+    let settings: Api<k8s_openapi::api::core::v1::ConfigMap> =
+        Api::namespaced(c.admin.clone(), "t-fenced");
+    settings
+        .create(&post, &object(json!({"metadata": {"name": "kept"}})))
+        .await
+        .expect("a ConfigMap");
     let phase = json!({"status": {"deletion": {
         "requestRef": {"name": "r"}, "requestUid": "u", "phase": "Purging"}}});
     for name in ["t-site", "t-purging"] {

@@ -687,6 +687,14 @@ fn fences() -> Vec<Row> {
             Some("Restore/x other {}"),
         ),
         mark("remove a fence", fenced, "annotations", "fence.reprieve.dev/u", None),
+        row(
+            policy::HOLD,
+            "DELETE in a held Site",
+            RequestType::Delete,
+            &format!("{fenced}/configmaps/kept"),
+        )
+        .denial_contains("DeletionRequest/leave holds")
+        .allowed_for(operator),
         create("CREATE a fenced PVC", "persistentvolumeclaims", "wal", claim())
             .allowed_for(operator),
         create("CREATE another PVC", "persistentvolumeclaims", "back", claim())

@@ -133,10 +133,10 @@ fn a_hold_reports_what_runs_and_a_cancel_what_starts(cluster: &TestCluster) {
     assert_eq!(planned["runsOn"], json!(unstoppable));
 
     // The database's operator is slow to act on the pause.
-    let running = |it: &Value| it["status"]["plan"]["entities"][0]["runsOn"].clone();
-    let held = admin.wait_until("dreq first", "the running Pods", |it| {
-        running(it)[0] == "Cluster/acme/postgres"
-    });
+    let running = |it: &Value| condition(it, "Quarantined");
+    let held =
+        admin.wait_until("dreq first", "the running Pods", |it| running(it).contains("postgres"));
+    assert!(held["status"]["retention"].is_null(), "the window waits for the database");
     expect_condition(
         &held,
         "Quarantined",
@@ -147,7 +147,9 @@ fn a_hold_reports_what_runs_and_a_cancel_what_starts(cluster: &TestCluster) {
     assert_eq!(annotations("scaledobject web")[KEDA_PAUSE], "0");
     assert_eq!(annotations("clusters.postgresql.cnpg.io postgres")["cnpg.io/hibernation"], "on");
     admin.kubectl("delete pod postgres -n acme").expect_ok();
-    admin.wait_until("dreq first", "fewer Pods", |it| running(it) == json!(unstoppable));
+    admin.wait_until("dreq first", "the window beside the planned Pods", |it| {
+        !it["status"]["retention"].is_null() && running(it).contains("notebook")
+    });
 
     let alice = PluginUser(cluster.sandbox.user("alice", &[]).expect("a kubeconfig"));
     let started = [
