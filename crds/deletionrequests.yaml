@@ -629,6 +629,12 @@ spec:
                           - outcome
                           - time
                           type: object
+                        loss:
+                          description: |-
+                            The losses of the Site that nobody has repaired or accepted: its held backups, and whether the recycle bin has
+                            volumes. They are kept as long as the final backup. Not in the digest.
+                          nullable: true
+                          type: string
                         name:
                           description: The name of the object.
                           type: string

@@ -32,7 +32,7 @@ spec:
     reason: Forbidden
   - expression: >-
       (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
-      variables.letGo || variables.emptyDuplicate
+      variables.letGo || variables.isEmpty
     message: Sites and Apps can be deleted only through a DeletionRequest
     messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\",\"annotations\":{\"reprieve.dev/requested-by\":''' + strings.quote(request.userInfo.username).replace(\"'\", '\\\\u0027') + '''}},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[''' + strings.quote(oldObject.?spec.?id.orValue('<id>')).replace(\"'\", '\\\\u0027') + ''']},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
@@ -53,8 +53,8 @@ spec:
       has(namespaceObject.metadata.deletionTimestamp) && !('reprieve.dev/retention' in
       oldObject.metadata.?finalizers.orValue([]))
     name: letGo
-  - expression: "!('reprieve.dev/retention' in oldObject.metadata.?finalizers.orValue([])) && oldObject.?status.?conditions.orValue([]) .exists(c, c.type == 'Ready' && c.reason == 'DuplicateId') && oldObject.?status.?namespaces.orValue([]).size() == 0 && oldObject.?status.?objects.orValue([]).size() == 0"
-    name: emptyDuplicate
+  - expression: "!('reprieve.dev/retention' in oldObject.metadata.?finalizers.orValue([])) && !('reprieve.dev/restore' in oldObject.metadata.?annotations.orValue({})) && oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready' && (c.reason == 'DuplicateId' || c.reason == 'AwaitingRestore' && request.kind.kind == 'Site' && dyn(oldObject.spec).?legalHold.?reason.orValue('') == '')) && oldObject.?status.?namespaces.orValue([]).size() == 0 && oldObject.?status.?objects.orValue([]).size() == 0"
+    name: isEmpty
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

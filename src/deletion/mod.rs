@@ -11,6 +11,7 @@ pub(crate) mod etcd_rollback;
 pub mod facts;
 mod gates;
 mod ledger;
+mod lost_hold;
 pub(crate) mod metrics;
 mod observe;
 pub mod plan;

@@ -1,22 +1,26 @@
 //! Shows a request that waits for its date on its Sites, and records each approved request in the backup store. A new cluster reports it from there,
-//! and never carries it out, because approvals are bound to the old objects.
+//! and holds its Sites again. It never carries it out, because approvals are bound to the old objects.
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::Event;
 use kube::{Api, ResourceExt};
 use tokio::sync::Notify;
 
-use crate::cluster::{Context, Error, Loop, Result, Shutdown, events, repeat};
+use super::lost_hold;
+use crate::cluster::{Context, Error, Loop, Result, Shutdown, create_if_absent, events, repeat};
 use crate::fleet::approved::{self, Lost};
 use crate::fleet::{Fleet, follow};
 use crate::kinds::{ConditionType, Conditions, DeletionRequest};
 use crate::store::Store;
+use crate::store::history::ScheduledRecord;
 
 const PAUSE: Duration = Duration::from_secs(1);
+/// How often the cache is checked for the Sites of a lost hold.
+const POLL: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(30);
 const RELOAD: Duration = Duration::from_secs(600);
 
@@ -37,7 +41,16 @@ pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
         });
     }
 
-    let scheduled = Scheduled { ctx: ctx.clone(), store, fleet, changed, lost: Lost::default() };
+    let scheduled = Scheduled {
+        ctx: ctx.clone(),
+        store,
+        fleet,
+        changed,
+        lost: Lost::default(),
+        holds: vec![],
+        refreshed: None,
+        created: HashSet::new(),
+    };
     repeat(ctx, scheduled, down).await;
 }
 
@@ -47,6 +60,11 @@ struct Scheduled {
     fleet: Fleet,
     changed: Arc<Notify>,
     lost: Lost,
+    /// The lost requests whose Sites are not held again yet.
+    holds: Vec<ScheduledRecord>,
+    /// When the store was last read, unless a request has changed since.
+    refreshed: Option<Instant>,
+    created: HashSet<String>,
 }
 
 impl Loop for Scheduled {
@@ -54,17 +72,37 @@ impl Loop for Scheduled {
     const MAX_BACKOFF: Duration = RETRY;
 
     async fn reconcile(&mut self) -> Result<Duration> {
-        update(&self.ctx, &self.store, &self.fleet, &mut self.lost).await?;
-        Ok(RELOAD)
+        if self.refreshed.is_none_or(|time| time.elapsed() >= RELOAD) {
+            self.holds = update(&self.ctx, &self.store, &self.fleet, &mut self.lost).await?;
+            self.refreshed = Some(Instant::now());
+        }
+
+        let site = |name: &str| self.fleet.shared_site(name)?.0.clone().ok();
+        for request in
+            self.holds.iter().filter_map(|it| lost_hold::resume(it, site, self.ctx.now()))
+        {
+            if !self.created.contains(&request.name_any()) {
+                create_if_absent(&Api::all(self.ctx.client.clone()), &request).await?;
+                self.created.insert(request.name_any());
+            }
+        }
+        Ok(if self.holds.is_empty() { RELOAD } else { POLL })
     }
 
     async fn woken(&mut self) {
         tokio::time::sleep(PAUSE).await;
         self.changed.notified().await;
+        self.refreshed = None;
     }
 }
 
-async fn update(ctx: &Context, store: &Store, fleet: &Fleet, lost: &mut Lost) -> Result<()> {
+/// Returns the lost holds.
+async fn update(
+    ctx: &Context,
+    store: &Store,
+    fleet: &Fleet,
+    lost: &mut Lost,
+) -> Result<Vec<ScheduledRecord>> {
     let live = approved::list(ctx).await?;
     let result = async {
         for record in lost.refresh(ctx, store, &live).await? {
@@ -87,5 +125,5 @@ async fn update(ctx: &Context, store: &Store, fleet: &Fleet, lost: &mut Lost) ->
             fleet.requeue_site(&name);
         }
     }
-    result
+    result.map(|()| lost.holds(&live))
 }

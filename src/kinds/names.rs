@@ -151,6 +151,9 @@ pub const ANNOTATION_TEST: &str = "reprieve.dev/test";
 /// Label on a DeletionRequest that the operator creates after a deletion bypassed the guard. Its
 /// value is `true`.
 pub const LABEL_UNEXPECTED_DELETE: &str = "reprieve.dev/unexpected-delete";
+/// Prefix of the name of a DeletionRequest with which the operator holds restored Sites again, after their cluster
+/// was lost during a hold.
+pub const RESUMED_PREFIX: &str = "held-again-";
 /// Annotation on a DeletionRequest: the authenticated user who created it.
 pub const ANNOTATION_REQUESTED_BY: &str = "reprieve.dev/requested-by";
 /// Annotation on a DeletionRequest: the reason for its rejection, as free text.

@@ -953,7 +953,7 @@ reasons! {
     /// An update has removed a legal hold without saying that it lifts it. Backups and volumes stay for seven more days.
     LegalHoldOmitted: Some("Place the hold again, or confirm with `kubectl reprieve legal-hold SITE --lift`."),
     /// The backup store has an approved request that has not ended, and the cluster does not.
-    ScheduledRequestLost: Some("Request the deletion again. If it is no longer wanted, cancel the new request."),
+    ScheduledRequestLost: Some("Request the deletion again, unless the operator does. If it is no longer wanted, cancel the new request."),
     /// A recovery would take a workload, a Service or a PVC from a tenant, or stop what could not start again.
     WouldHarmTenant: Some("Check the ID or the time that you gave. The message names the way on."),
     /// The circuit breaker is counting deletions, and has not tripped.

@@ -20,11 +20,15 @@ fn facts(status: Option<Value>) -> Facts {
             "spec": {"target": {"kind": "Site", "ids": ["i"]}, "reason": "x"}, "status": status,
         })
     });
+    let request = request.map(|request| serde_json::from_value(request).unwrap());
+    let purged =
+        request.as_ref().map(crate::restore::source::selection::purged).filter(|it| !it.is_empty());
+    let choice = purged.map(|it| Ok(crate::restore::source::selection::purged_sites(&it)));
     Facts {
         restore: serde_json::from_value(restore).unwrap(),
-        request: request.map(|request| serde_json::from_value(request).unwrap()),
+        request,
         backups: vec![],
-        choice: None,
+        choice,
         policies: vec![],
         obstacle: None,
     }

@@ -52,6 +52,11 @@ pub fn has_start_empty_annotation(site: &Site) -> bool {
 }
 
 impl StoreLookup {
+    /// Whether a sync may have recreated a purged Site. Such a Site gets no finalizer, so the guard allows its deletion.
+    pub fn may_be_leftover(&self) -> bool {
+        matches!(self, Self::Ended { request: Some(_) } | Self::Unavailable(_))
+    }
+
     pub fn wait_reason(&self, site: &Site) -> Option<(Reason, String)> {
         let name = site.name_any();
         let start_empty = format!(
@@ -79,7 +84,7 @@ impl StoreLookup {
             // Only a person knows whether this is the same tenant, so no restore is offered.
             Self::Ended { request } => {
                 let purged =
-                    request.as_ref().map(|it| format!(", which DeletionRequest {it} purged"));
+                    request.as_ref().map(|it| format!(", which DeletionRequest {it} purged. If this Site is left over, remove its files from Git or delete it, which needs no request"));
                 let message = format!(
                     "the Site is not set up because the backups of ID {:?} belong to an earlier Site{}. \
                      If that Site should come back, see docs/reference/recovery.md#reused-ids. To {start_empty}",

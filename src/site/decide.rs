@@ -76,7 +76,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     // target it, and the guard allows its deletion only without the finalizer.
     let owns = !status.namespaces.is_empty();
     let has_finalizer = facts.site.finalizers().iter().any(|f| f == names::FINALIZER);
-    if !has_finalizer && (problems.is_empty() || owns) {
+    if !has_finalizer && (problems.is_empty() && !facts.store_lookup.may_be_leftover() || owns) {
         effects.push(Effect::AddFinalizer);
     }
     if problems.is_empty()

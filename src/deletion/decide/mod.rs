@@ -26,7 +26,9 @@ use self::decision::{
     without_command,
 };
 use crate::cluster::{EventRecord, clock_skew};
-use crate::deletion::facts::request::{Ending, first_requester, just_confirmed, unmet_condition};
+use crate::deletion::facts::request::{
+    Ending, first_requester, just_confirmed, resumes_hold, unmet_condition,
+};
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::gates::approvals::{
     approval_events, approvals_required, count_approvals, missing_approvals,
@@ -163,6 +165,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     }
     let guard =
         unmet_condition(&status, ConditionType::GuardInPlace).map(|(_, why)| without_command(&why));
+    let resumes = resumes_hold(facts) && guard.is_none();
     let missing = guard.or_else(|| missing_approvals(&input));
     // Without an Alertmanager or with invalid matchers, the purge could never start. A hold would
     // only cause a pointless outage.
@@ -195,7 +198,9 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     let mut requeue = REQUEUE_IDLE;
     let is_ready = missing.is_none() && purge_blocker.is_none();
     // Require both clocks, as for the retention window.
-    if let Some(start) = start.filter(|start| is_ready && now.min(facts.api_time) < *start) {
+    if let Some(start) =
+        start.filter(|start| is_ready && !resumes && now.min(facts.api_time) < *start)
+    {
         status.state = Some(RequestState::Approved);
         status.message = Some(format!(
             "{}: approved; nothing changes until {start}, because of spec.notBeforeTime",
@@ -204,7 +209,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         requeue = Duration::from_secs(
             start.seconds_since(now).clamp(1, SCHEDULED_SECONDS).unsigned_abs(),
         );
-    } else if is_ready {
+    } else if is_ready || resumes {
         status.state = Some(RequestState::Held);
         let next = if facts.request.spec.deletes() { "; backing up" } else { "" };
         status.message = Some(format!("{}: approved{next}", summary::names(&plan.entities)));

@@ -12,9 +12,11 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references::Target;
 use crate::hold::workload::{Claim, HeldObject};
+use crate::kinds::format::listed;
 use crate::kinds::{
-    App, AppliedObject, DeletionRequestSpec, EntityPhase, NamespaceRef, PlanApp, PlanApplied,
-    PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
+    App, AppliedObject, ConditionType, Conditions, DeletionRequestSpec, EntityPhase, NamespaceRef,
+    PlanApp, PlanApplied, PlanEntity, PlanServed, PlanSite, Protection, Site, TargetKind,
+    VolumeProtection, names,
 };
 
 /// The plan of a thousand tenants that are down must fit into its status.
@@ -30,6 +32,7 @@ pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity 
         tenant: tenant.to_owned(),
         priority: Default::default(),
         outage: None,
+        loss: None,
         namespaces: vec![],
         apps: vec![],
         site: None,
@@ -59,6 +62,19 @@ pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity 
         purged_time: None,
         approved_digest: None,
     }
+}
+
+fn unrepaired_loss(site: &Site) -> Option<String> {
+    let status = site.status.as_ref()?;
+    let own = status.held_backups.iter().filter(|it| site.history().owns(it.time));
+    let held: Vec<_> = own.rev().map(|it| it.name.clone()).collect();
+
+    let backups =
+        (!held.is_empty()).then(|| format!("a restore also uses backup {}", listed(&held, 2)));
+    let has_volumes = status.conditions.is_true(ConditionType::VolumesInBin);
+    let all: Vec<_> =
+        backups.into_iter().chain(has_volumes.then(|| "deleted PVCs".to_owned())).collect();
+    (!all.is_empty()).then(|| all.join("; "))
 }
 
 impl SiteFacts {
@@ -191,6 +207,7 @@ impl<'a> LiveEntity<'a> {
                 if let Some(inventory) = status.and_then(|s| s.inventory.as_ref()) {
                     (entity.objects, entity.bytes) = (inventory.objects, inventory.bytes);
                 }
+                entity.loss = unrepaired_loss(&site.site);
                 entity.namespaces = namespaces.collect();
                 entity.namespaces.sort();
                 let planned = |app: &App| PlanApp {

@@ -14,6 +14,12 @@ pub(crate) fn requester(facts: &Facts) -> Option<&str> {
     by.map(String::as_str).filter(|user| !user.is_empty())
 }
 
+/// Whether the operator continues a hold that a quorum has approved in a lost cluster. Only the purge needs a new one.
+pub(crate) fn resumes_hold(facts: &Facts) -> bool {
+    requester(facts) == Some(names::OPERATOR_USER)
+        && facts.request.name_any().starts_with(names::RESUMED_PREFIX)
+}
+
 /// Returns the requester that the first plan recorded.
 fn recorded_requester(facts: &Facts) -> Option<&str> {
     let plan = facts.request.status.as_ref()?.plan.as_ref()?;

@@ -7,7 +7,7 @@ use super::rate_limit;
 use super::stored_data;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::count;
-use crate::deletion::facts::request::next_entity;
+use crate::deletion::facts::request::{next_entity, resumes_hold};
 use crate::hold::workload::Claim;
 use crate::kinds::format::{counted, duration};
 use crate::kinds::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestAction, RequestState};
@@ -168,6 +168,7 @@ fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Ve
     if spec.r#override.is_some()
         && is_new
         && is_small
+        && !resumes_hold(input.facts)
         && first_unprotected(input).is_none()
         && first_cluster_dependency(input).is_none()
         && !may_lose_external(input)

@@ -38,6 +38,7 @@ fn leaf(entity: &PlanEntity) -> Value {
         tenant,
         priority: _,
         outage: _,
+        loss: _,
         namespaces,
         apps,
         site,

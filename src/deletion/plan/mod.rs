@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::request::{just_confirmed, requester};
+use crate::deletion::facts::request::{just_confirmed, requester, resumes_hold};
 use crate::deletion::facts::warn_mode::retires;
 use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count, erasable};
 use crate::kinds::format::{counted, listed};
@@ -218,6 +218,7 @@ fn entity<'a>(
     if requester(facts) == Some(names::OPERATOR_USER)
         && !live.bypassed_guard()
         && !retires(facts, live)
+        && !resumes_hold(facts)
     {
         let message = format!(
             "{} is not the entity whose deletion bypassed the guard, and does not retire",

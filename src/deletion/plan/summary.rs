@@ -108,12 +108,7 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let mut warnings = vec![];
-    let down: Vec<_> = entities.iter().filter_map(|e| Some((e, e.outage.as_ref()?))).collect();
-    if let Some((first, cause)) = down.first() {
-        let others = more(down.len());
-        warnings.push(format!("the tenant of {} is down already ({cause}){others}", first.name));
-    }
+    let mut warnings = Vec::from_iter(PlanEntity::describe_damage(entities));
     let lost = external(entities, false);
     if !lost.is_empty() {
         warnings.push(format!(

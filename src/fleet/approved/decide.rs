@@ -12,21 +12,29 @@ const MAX_NAMED: usize = 5;
 /// The reason and the message of the condition `DeletionScheduled`, by the name of the Site.
 pub type Notes = HashMap<String, (Reason, String)>;
 
-/// `missing` are the requests that have not ended and are not in the cluster. A later request for a target, scheduled or
-/// `ended`, shows that someone has dealt with the loss.
+/// Whether a later request for a target, approved or `ended` by a decision, shows that someone has dealt with a lost one.
+pub fn is_replaced<'a>(
+    lost: &RequestRecord,
+    id: &str,
+    approved: impl Iterator<Item = &'a ScheduledRecord>,
+    ended: &'a [RequestRecord],
+) -> bool {
+    let is_decided = |it: &&RequestRecord| {
+        matches!(it.state, RequestState::Completed | RequestState::Cancelled)
+            || it.stopped_by.is_some()
+    };
+    let mut all = approved.map(|it| &it.request).chain(ended.iter().filter(is_decided));
+    all.any(|it| it.request_time > lost.request_time && it.targets.iter().any(|it| it.id == id))
+}
+
+/// `missing` are the requests that have not ended and are not in the cluster.
 pub fn notes(
     live: &[ScheduledRecord],
     missing: &[ScheduledRecord],
     ended: &[RequestRecord],
     now: Time,
 ) -> Notes {
-    let is_replaced = |old: &RequestRecord, id: &str| {
-        let ended = ended
-            .iter()
-            .filter(|it| matches!(it.state, RequestState::Completed | RequestState::Cancelled));
-        let mut all = live.iter().map(|it| &it.request).chain(ended);
-        all.any(|it| it.request_time > old.request_time && it.targets.iter().any(|it| it.id == id))
-    };
+    let is_replaced = |lost, id| is_replaced(lost, id, live.iter().chain(missing), ended);
     let mut notes = Notes::new();
     for (all, reason) in [(live, Reason::Scheduled), (missing, Reason::ScheduledRequestLost)] {
         let mut texts: HashMap<&String, Vec<String>> = HashMap::new();
@@ -46,6 +54,10 @@ pub fn notes(
                 let mut text = match reason {
                     Reason::Scheduled => format!(
                         "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}{date}"
+                    ),
+                    _ if record.held.is_some() => format!(
+                        "DeletionRequest {name} held the {kind} {id}, and was lost. After the restore, a new request \
+                         holds it again and awaits approval (kubectl get dreq). If that is refused, request it yourself"
                     ),
                     _ => format!(
                         "DeletionRequest {name} to {action} the {kind} {id}{date} was lost; request it again"

@@ -36,7 +36,19 @@ impl Lost {
         decide::notes(live, &self.missing, &self.ended, now)
     }
 
-    /// Finds the stored requests that the cluster lacks. Returns the live ones that the store lacks.
+    /// Returns the lost requests that held Sites, each with the IDs that no later request has covered.
+    pub fn holds(&self, live: &[ScheduledRecord]) -> Vec<ScheduledRecord> {
+        let mut all: Vec<_> = self.missing.iter().filter(|it| it.held.is_some()).cloned().collect();
+        for ScheduledRecord { request, sites, .. } in &mut all {
+            sites.retain(|id, _| {
+                !decide::is_replaced(request, id, live.iter().chain(&self.missing), &self.ended)
+            });
+        }
+        all.retain(|it| !it.sites.is_empty());
+        all
+    }
+
+    /// Finds the stored requests that the cluster lacks. Returns the live ones whose record is missing or outdated.
     pub async fn refresh(
         &mut self,
         ctx: &Context,
@@ -76,6 +88,11 @@ impl Lost {
         }
         missing.retain(|record| self.ended.iter().all(|it| it.uid != record.request.uid));
         self.missing = missing;
-        Ok(live.iter().filter(|it| !is_in(&stored, it)).cloned().collect())
+        let is_stored = |live: &ScheduledRecord| {
+            stored.iter().any(|it| {
+                it.request.uid == live.request.uid && it.held.is_some() == live.held.is_some()
+            })
+        };
+        Ok(live.iter().filter(|it| !is_stored(it)).cloned().collect())
     }
 }

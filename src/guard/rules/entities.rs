@@ -41,12 +41,14 @@ pub(super) fn delete_entities() -> GuardPolicy {
                     && !('$FINALIZER' in oldObject.metadata.?finalizers.orValue([]))",
             ),
             (
-                // A DeletionRequest cannot name a duplicated ID. The duplicate is safe to delete,
-                // because the operator adds its finalizer to every entity that owns objects.
-                "emptyDuplicate",
+                // A duplicate, or a purged Site that a sync has recreated, is safe to delete, because the
+                // operator adds its finalizer to every entity that owns objects or has backups to wait for.
+                "isEmpty",
                 "!('$FINALIZER' in oldObject.metadata.?finalizers.orValue([]))
-                    && oldObject.?status.?conditions.orValue([])
-                        .exists(c, c.type == 'Ready' && c.reason == 'DuplicateId')
+                    && !('$ANNOTATION_RESTORE' in oldObject.metadata.?annotations.orValue({}))
+                    && oldObject.?status.?conditions.orValue([]).exists(c, c.type == 'Ready'
+                        && (c.reason == 'DuplicateId' || c.reason == 'AwaitingRestore' && request.kind.kind == 'Site'
+                            && dyn(oldObject.spec).?legalHold.?reason.orValue('') == ''))
                     && oldObject.?status.?namespaces.orValue([]).size() == 0
                     && oldObject.?status.?objects.orValue([]).size() == 0",
             ),
@@ -63,10 +65,10 @@ pub(super) fn delete_entities() -> GuardPolicy {
         }, Check {
             what: "DELETE of a Site or an App",
             who: "the operator, in the phase `Purging` or `Releasing`; the namespace controller, for an App \
-                 without the finalizer in a terminating namespace; any user, if the object has a \
-                 duplicate ID and never owned anything",
+                 without the finalizer in a terminating namespace; any user, if the object never owned \
+                 anything, and has a duplicate ID or that of a purged Site",
             allow: "(variables.isOperator && variables.phase in ['Purging', 'Releasing'])
-                || variables.letGo || variables.emptyDuplicate",
+                || variables.letGo || variables.isEmpty",
             message: "Sites and Apps can be deleted only through a DeletionRequest",
             explain: r#"variables.request != ''
                 ? variables.what + ' can be deleted only by the operator, after DeletionRequest '

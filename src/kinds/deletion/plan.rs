@@ -128,6 +128,10 @@ pub struct PlanEntity {
     /// request. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<String>,
+    /// The losses of the Site that nobody has repaired or accepted: its held backups, and whether the recycle bin has
+    /// volumes. They are kept as long as the final backup. Not in the digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
     /// The namespaces of the entity, with their UIDs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<NamespaceRef>,
@@ -235,6 +239,25 @@ pub struct PlanEntity {
 }
 
 impl PlanEntity {
+    /// Names the entities that were damaged before the request, and what is kept of them.
+    pub fn describe_damage(entities: &[Self]) -> Option<String> {
+        let describe = |entity: &Self| {
+            let down = entity.outage.as_ref().map(|cause| format!("is down already ({cause})"));
+            let lost = entity.loss.as_ref().map(|loss| format!("has an unrepaired loss ({loss})"));
+            let both: Vec<_> = down.into_iter().chain(lost).collect();
+            (!both.is_empty())
+                .then(|| format!("the tenant of {} {}", entity.name, both.join(" and ")))
+        };
+        let all: Vec<_> = entities.iter().filter_map(describe).collect();
+        let kept = match entities.iter().any(|it| it.kind == TargetKind::Site && it.objects > 0) {
+            true => {
+                "; the last whole backup and the volumes in the recycle bin are kept as long as the final backup"
+            }
+            false => "",
+        };
+        (!all.is_empty()).then(|| format!("{}{kept}", listed(&all, 3)))
+    }
+
     /// Says how much of the entities' data is in the backup store, and which PVCs are not. Returns `None`
     /// if they have no PVCs.
     pub fn describe_data(entities: &[Self]) -> Option<String> {

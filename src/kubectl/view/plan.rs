@@ -131,11 +131,11 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
             all.push(format!("{what}: {}", listed(&names, MAX_LISTED)));
         }
     };
-    let outage = |entity: &PlanEntity| {
-        let cause = crate::cli::text::printable(entity.outage.as_ref()?);
-        Some(format!("{} ({cause})", entity.name))
-    };
-    warn("These tenants are down already", entities.iter().filter_map(outage).collect());
+    let damage = PlanEntity::describe_damage(entities);
+    warn(
+        "Earlier damage",
+        damage.iter().map(|it| crate::cli::text::printable(it).to_string()).collect(),
+    );
     let collect = |part: fn(&PlanEntity) -> &[String]| {
         entities.iter().flat_map(|entity| part(entity).iter().cloned()).collect::<Vec<_>>()
     };

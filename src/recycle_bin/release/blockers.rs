@@ -155,10 +155,20 @@ fn by_bin(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
         let held = site.status.as_ref()?.held_backups.iter().find(needs_volume)?;
         return needed(format!("Site {name} reports LossDetected and holds backup {}", held.name));
     }
-    let has_left =
-        |it: &Purge| is_own(&it.id) && deleted.seconds_since(it.time) < UPLOAD_MARGIN_SECONDS;
-    needed(format!("Site {name} is missing, and was neither purged nor released"))
-        .filter(|_| !facts.purges.iter().any(has_left))
+
+    // A sync can recreate a purged tenant's PVCs at any time. A Site that was restored has later backups.
+    let has_left = |purge: &&Purge| {
+        let mut entries =
+            facts.archives.get(&purge.id).into_iter().flat_map(|it| &it.listing.entries);
+        is_own(&purge.id)
+            && (deleted.seconds_since(purge.time) < UPLOAD_MARGIN_SECONDS
+                || entries.all(|it| it.time <= purge.time))
+    };
+    let Some(purge) = facts.purges.iter().filter(has_left).max_by_key(|it| it.time) else {
+        return needed(format!("Site {name} is missing, and was neither purged nor released"));
+    };
+    let last = purge.backup.as_ref()?;
+    by_archives(&purge.id, purge.time, |entry| entry.backup == *last, facts)
 }
 
 /// Checks whether an existing Site is held or not completely restored.

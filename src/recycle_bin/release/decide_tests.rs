@@ -581,7 +581,7 @@ fn the_bin_announces_a_day_ahead_and_yields_to_every_need() {
         held.summary.get_or_insert_default().volumes.insert("acme/data".into(), volume.into());
         archives(facts).listing.entries.push(held);
     }
-    let rows: [(i64, Option<i64>, &[Change], &str); 28] = [
+    let rows: [(i64, Option<i64>, &[Change], &str); 29] = [
         (16, Some(16), &[|_, f| f.is_store_emptied = true], "store was emptied"),
         (15, None, &[SHARED], "moved names the same disk"),
         (16, Some(16), &[SHARED], "Withdraw("),
@@ -605,6 +605,7 @@ fn the_bin_announces_a_day_ahead_and_yields_to_every_need() {
         (16, Some(16), &[LOSS], "LossDetected"),
         (11, None, &[PURGED], "Wait"),
         (16, Some(16), &[PURGED], "Release("),
+        (16, Some(16), &[PURGED, |_, f| archives(f).listing.entries.push(entry("su", 9))], "b9"),
         (11, None, &[PURGED, |_, f| f.is_erased = true], "announced for 12"),
         (10, None, &[EMPTIED, LOSS], "Release("),
         (10, None, &[EMPTIED, |_, f| f.has_legal_hold = true], "legal hold"),

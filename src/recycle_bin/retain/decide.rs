@@ -6,8 +6,8 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::fleet::rows::{ClaimRow, NamespaceRow};
 use crate::kinds::legal_hold::GRACE_SECONDS;
-use crate::kinds::names::DEFAULT_POLICY;
-use crate::kinds::{DeletionPolicySpec, Site};
+use crate::kinds::names::{DEFAULT_POLICY, FINALIZER};
+use crate::kinds::{DeletionPolicySpec, Site, SiteState};
 
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
@@ -17,7 +17,7 @@ pub struct Facts<'a> {
     pub namespace: Option<&'a NamespaceRow>,
     /// Whether the spec of any Site lists that namespace.
     pub is_listed: bool,
-    /// The Site in the namespace's label.
+    /// The Site in the namespace's label, or else the one in its annotation `reprieve.dev/adopt`.
     pub site: Option<&'a Site>,
     pub policy: Option<&'a DeletionPolicySpec>,
 }
@@ -28,6 +28,12 @@ pub enum Step {
     Unmark,
 }
 
+/// Whether a sync has recreated a purged Site. Its workloads may run, and anybody can remove them.
+fn is_leftover(site: &Site) -> bool {
+    site.status.as_ref().is_some_and(|it| it.state == Some(SiteState::AwaitingRestore))
+        && !site.finalizers().iter().any(|it| it == FINALIZER)
+}
+
 /// A missing Site or policy changes no mark, because the deletion that is about to reach the PVC may have taken it.
 pub fn decide(facts: Facts<'_>) -> Option<Step> {
     let (volume, namespace, name) = (facts.volume, facts.namespace?, facts.volume.claim.as_ref()?);
@@ -36,10 +42,11 @@ pub fn decide(facts: Facts<'_>) -> Option<Step> {
     let marked = volume.bin_seconds();
     let unmark =
         (marked.is_some() && claim.is_some() && !namespace.terminating).then_some(Step::Unmark);
-    if namespace.site.is_none() && !facts.is_listed {
+    if namespace.site.is_none() && namespace.adopt.is_none() && !facts.is_listed {
         return unmark;
     }
-    let site = facts.site?;
+    let site =
+        facts.site.filter(|it| namespace.site.is_some() || facts.is_listed && is_leftover(it))?;
     let is_held = shows_hold(site);
     // A StatefulSet with `whenScaled: Delete` also makes a Pod the owner, just before the PVC is deleted.
     let is_left_out = claim.is_some_and(|it| it.is_ephemeral) && marked.is_none()

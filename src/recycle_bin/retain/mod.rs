@@ -93,7 +93,8 @@ pub fn outdated(fleet: &Fleet) -> Vec<String> {
         let claim = volume.claim.as_ref()?;
         let (namespace, is_listed) =
             (rows.namespaces.get(split_claim(claim).0), rows.is_listed(split_claim(claim).0));
-        let site = namespace.and_then(|it| fleet.shared_site(it.site.as_ref()?));
+        let site =
+            namespace.and_then(|it| fleet.shared_site(it.site.as_ref().or(it.adopt.as_ref())?));
         let site = site.as_ref().and_then(|it| it.0.as_ref().ok());
         let policy = site.and_then(|it| rows.policies.get(&it.spec.policy_ref.name)?.as_ref());
         decide(Facts { volume, claim: rows.pvcs.get(claim), namespace, is_listed, site, policy })
@@ -139,7 +140,7 @@ async fn reconcile(
     let is_listed = fleet.rows().is_listed(namespace);
     let namespace = read_namespace(ctx, namespace).await?;
     let (mut site, mut policy) = (None, None);
-    if let Some(name) = namespace.as_ref().and_then(|it| it.site.as_ref()) {
+    if let Some(name) = namespace.as_ref().and_then(|it| it.site.as_ref().or(it.adopt.as_ref())) {
         site = Api::<Site>::all(ctx.client.clone()).get_opt(name).await.during("read the Site")?;
     }
     if let Some(name) = site.as_ref().map(|it| &it.spec.policy_ref.name) {

@@ -12,7 +12,7 @@ use super::{complete, fuller};
 use crate::cluster::{Context, describe, lookup};
 use crate::fleet::approved;
 use crate::kinds::{
-    DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
+    DeletionRequest, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
 };
 use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::undo;
@@ -39,8 +39,8 @@ pub async fn load_choice(
     {
         return None;
     }
-    if let Some(apps) = request.map(purged_apps).filter(|apps| !apps.is_empty()) {
-        return Some(choose_once(store, restore, choose_for_request(store, &apps)).await);
+    if let Some(purged) = request.map(selection::purged).filter(|all| !all.is_empty()) {
+        return Some(choose_once(store, restore, choose_for_request(store, &purged)).await);
     }
     let source = &restore.spec.source;
     if source.sites.is_none()
@@ -142,7 +142,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         choice.notices.splice(..0, passed);
         choice.failures.extend(selection::refused(&purges.refused));
         choice.failures.extend(selection::refused(&restored.refused));
-        fuller::report_held_backups(store, &mut choice).await.map_err(stopped)?;
+        fuller::apply_holds(store, &mut choice).await.map_err(stopped)?;
         choice
     };
     if restore.spec.rollback.is_none() {
@@ -286,17 +286,12 @@ async fn describe_live_ids(
     Ok(actual)
 }
 
-fn purged_apps(request: &DeletionRequest) -> Vec<&PlanEntity> {
-    let status = request.status.as_ref().filter(|status| status.has_ended());
-    let entities = status.and_then(|s| s.plan.as_ref()).into_iter().flat_map(|p| &p.entities);
-    let purged = |e: &&PlanEntity| e.kind == TargetKind::App && e.phase == EntityPhase::Purged;
-    entities.filter(purged).collect()
-}
+/// Chooses the backups that a request has recorded for the entities that it purged.
+async fn choose_for_request(store: &Store, purged: &[&PlanEntity]) -> Result<Choice, SourceError> {
+    let mut choice = selection::purged_sites(purged);
+    fuller::apply_holds(store, &mut choice).await.map_err(|it| store_error(&it))?;
 
-/// Chooses the recorded backups for the Apps that a request purged.
-async fn choose_for_request(store: &Store, apps: &[&PlanEntity]) -> Result<Choice, SourceError> {
-    let mut choice = Choice::default();
-    for entity in apps {
+    for entity in purged.iter().filter(|it| it.kind == TargetKind::App) {
         let app = CataloguedApp {
             id: entity.id.clone(),
             namespace: entity.namespaces.first().map(|n| n.name.clone()).unwrap_or_default(),

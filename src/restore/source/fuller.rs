@@ -49,6 +49,8 @@ pub async fn improve_choice(
         if !has_time {
             chosen.earlier = unfinished(ctx, &holds, &newest_first, chosen).await?;
         }
+        let held =
+            use_held(store, &holds, chosen, !has_time).await.map_err(|it| store_error(&it))?;
         let used = newest_first
             .iter()
             .find(|it| it.location == chosen.backup.location)
@@ -66,17 +68,16 @@ pub async fn improve_choice(
         let counted = counted.map(|it| {
             notice(chosen, &it.backup, it.time, &format!("it has {} objects", it.objects))
         });
-        let held = held_notice(store, &holds, chosen).await.map_err(|it| store_error(&it))?;
         choice.notices.extend(held.or(counted));
     }
     Ok(())
 }
 
-/// Reports the held backups that a Restore of the whole store does not use.
-pub async fn report_held_backups(store: &Store, choice: &mut Choice) -> Result<(), StoreError> {
+/// Uses or reports the held backups of the chosen Sites.
+pub async fn apply_holds(store: &Store, choice: &mut Choice) -> Result<(), StoreError> {
     let holds = store.extra_retention(layout::SITES).await?.holds;
-    for chosen in &choice.chosen {
-        choice.notices.extend(held_notice(store, &holds, chosen).await?);
+    for chosen in choice.chosen.iter_mut().filter(|it| it.app.is_none()) {
+        choice.notices.extend(use_held(store, &holds, chosen, true).await?);
     }
     Ok(())
 }
@@ -86,33 +87,37 @@ fn is_unused(chosen: &Chosen, location: &str) -> bool {
     used.into_iter().all(|backup| backup.location != location)
 }
 
-async fn held_notice(
+/// Adds the held backups that have more to the final backup of a purge, because its tenant was already being
+/// removed. In any other Site, a loss may be intended, so this returns a notice instead.
+async fn use_held(
     store: &Store,
     holds: &[Hold],
-    chosen: &Chosen,
+    chosen: &mut Chosen,
+    wants_latest: bool,
 ) -> Result<Option<RestoreFailure>, StoreError> {
-    let site = &chosen.site;
-    let is_older = |hold: &&Hold| {
-        hold.site_id == site.id
-            && hold.backup.time <= chosen.time
-            && is_unused(chosen, &hold.location)
-    };
-    let older: Vec<_> = holds.iter().filter(is_older).collect();
-    if older.is_empty() {
+    let site = chosen.site.clone();
+    let is_other = |hold: &&Hold| hold.site_id == site.id && is_unused(chosen, &hold.location);
+    let mut fuller: Vec<_> = holds.iter().filter(is_other).collect();
+    if fuller.is_empty() {
         return Ok(None);
     }
 
-    let history = store.lineage(&site.id, None).await?.of(chosen.time);
-    let covered = store
-        .entry_of(&chosen.backup.location)
-        .await?
-        .map(|it| it.covers_holds)
-        .unwrap_or_default();
-    let has_more =
-        |hold: &&Hold| history.owns(hold.backup.time) && !covered.contains(&hold.location);
-    let Some(Hold { backup: held, .. }) = older.into_iter().rfind(has_more) else {
+    let entry = store.entry_of(&chosen.backup.location).await?;
+    let (time, covered) = entry.map_or((chosen.time, vec![]), |it| (it.time, it.covers_holds));
+    let lineage = store.lineage(&site.id, None).await?;
+    let history = lineage.of(time);
+    fuller.retain(|it| {
+        it.backup.time <= time && history.owns(it.backup.time) && !covered.contains(&it.location)
+    });
+
+    let is_final = lineage.purges.iter().any(|it| it.backup.as_ref() == Some(&chosen.backup.name));
+    if is_final && wants_latest {
+        for hold in fuller.iter().rev() {
+            chosen.earlier.extend(store.entry_of(&hold.location).await?.as_ref().map(earlier));
+        }
         return Ok(None);
-    };
+    }
+    let Some(Hold { backup: held, .. }) = fuller.pop() else { return Ok(None) };
 
     let message = format!(
         "this Restore uses backup {}. The older backup {} lacks all later work, and is held because {}",

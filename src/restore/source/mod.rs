@@ -7,11 +7,10 @@ mod fuller;
 pub mod selection;
 pub mod single;
 
-use super::job::Earlier;
 use crate::cluster::EventRecord;
 use crate::kinds::{
-    Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive, EntityPhase,
-    PlanBackup, Reason, Restore, RestoreFailure, TargetKind, names,
+    Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive, PlanBackup,
+    Reason, Restore, RestoreFailure, names,
 };
 use crate::restore::job::{Job, JobScope, SitePhase, SiteReport, failure};
 use crate::store::Identity;
@@ -127,39 +126,14 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
     let Some(request) = &facts.request else {
         return Err(nothing_to_restore(format!("DeletionRequest {name} does not exist")));
     };
-    let status = request.status.clone().unwrap_or_default();
-    if !status.has_ended() {
+    if !request.has_ended() {
         let message = format!("waiting for DeletionRequest {name} to end");
         return Err(SourceError::Waiting(Reason::RequestStillOpen, message));
     }
-    let entities = status.plan.unwrap_or_default().entities;
-    let purged: Vec<_> = entities
-        .into_iter()
-        .filter(|e| e.phase == EntityPhase::Purged || e.purged_time.is_some())
-        .collect();
-    if purged.is_empty() || !request.spec.deletes() {
-        return Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything")));
+    match &facts.choice {
+        Some(choice) => scope_of_choice(choice),
+        None => Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything"))),
     }
-    if purged.iter().any(|entity| entity.kind == TargetKind::App)
-        && let Some(choice) = &facts.choice
-    {
-        return scope_of_choice(choice);
-    }
-    let jobs = purged.into_iter().map(|entity| {
-        // Without a recorded backup, use a location that cannot exist, so that the job fails.
-        let backup = entity.backup.clone().unwrap_or_else(|| PlanBackup {
-            name: String::new(),
-            location: "none".to_owned(),
-            digest: String::new(),
-            objects: 0,
-            keep_until_time: None,
-        });
-        let site =
-            Identity { name: entity.name.clone(), uid: entity.uid.clone(), id: entity.id.clone() };
-        let earlier = Earlier::of_hold(&entity, &site);
-        Job { earlier, ..Job::new(entity.name, site, backup, JobScope::Site) }
-    });
-    Ok(RestoreScope { jobs: jobs.collect(), failed: vec![] })
 }
 
 fn scope_of_backups(facts: &Facts) -> Result<RestoreScope, SourceError> {

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::journal::reversals::Reversal;
 use crate::kinds::format::listed;
-use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
+use crate::kinds::{
+    DeletionRequest, EntityPhase, PlanBackup, PlanEntity, Reason, RestoreFailure, TargetKind, Time,
+};
 use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
 use crate::store::{
     CatalogueEntry, CataloguedApp, Identity, Listing, Purge, Safety, StoreError, layout,
@@ -141,6 +143,38 @@ pub fn sites(
         choice.choose_newest(id, entries, at, None);
     }
     choice.resolve_name_conflicts();
+    choice
+}
+
+/// Returns the entities that an ended request has deleted, completely or in part.
+pub fn purged(request: &DeletionRequest) -> Vec<&PlanEntity> {
+    let status = request.status.as_ref().filter(|it| it.has_ended() && request.spec.deletes());
+    let entities = status.and_then(|it| it.plan.as_ref()).into_iter().flat_map(|it| &it.entities);
+    entities.filter(|it| it.phase == EntityPhase::Purged || it.purged_time.is_some()).collect()
+}
+
+/// Chooses the backups that a request has recorded for its Sites, which needs no catalogue.
+pub fn purged_sites(purged: &[&PlanEntity]) -> Choice {
+    let mut choice = Choice::default();
+    for entity in purged.iter().filter(|it| it.kind == TargetKind::Site) {
+        let Some(backup) = entity.backup.clone() else {
+            let why = "the DeletionRequest recorded no backup for this Site".to_owned();
+            choice.failures.push(id_failure(&entity.name, &entity.id, Reason::BackupNotFound, why));
+            continue;
+        };
+        let site =
+            Identity { name: entity.name.clone(), uid: entity.uid.clone(), id: entity.id.clone() };
+        choice.chosen.push(Chosen {
+            earlier: Earlier::of_hold(entity, &site),
+            site,
+            backup,
+            time: entity.purged_time.unwrap_or(chrono::DateTime::UNIX_EPOCH.into()),
+            app: None,
+            recreates_namespace: false,
+            overwrites: Overwrites::new(),
+            follow_up: FollowUp::default(),
+        });
+    }
     choice
 }
 

@@ -1,4 +1,5 @@
-//! The record of scheduled and ended DeletionRequests and of ended Restores, for auditors. No decision depends on it.
+//! The record of approved and ended DeletionRequests and of ended Restores, for auditors and for a new cluster. No
+//! record can cause a deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Documents;
 use crate::kinds::{
-    Approval, ConditionType, Conditions, DeletionRequest, EntityPhase, PlanEntity, RequestAction,
-    RequestState, Restore, TargetKind, Time, names,
+    Approval, ConditionType, Conditions, DeletionRequest, DeletionRequestSpec, EntityPhase,
+    PlanEntity, RequestAction, RequestState, Restore, TargetKind, Time, names,
 };
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
@@ -143,7 +144,7 @@ impl RestoreRecord {
 }
 
 /// An approved request that has not ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledRecord {
     format: String,
@@ -153,6 +154,9 @@ pub struct ScheduledRecord {
     pub not_before_time: Option<Time>,
     /// The name of the Site of each target, by the target's ID.
     pub sites: BTreeMap<String, String>,
+    /// The spec of a request that holds Sites, from which a new cluster holds them again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<DeletionRequestSpec>,
 }
 
 impl ScheduledRecord {
@@ -171,7 +175,11 @@ impl ScheduledRecord {
         let site = |it: &PlanEntity| {
             (it.id.clone(), it.site.as_ref().map_or(&it.name, |site| &site.name).clone())
         };
+        let holds_sites = request.spec.deletes()
+            && request.spec.target.kind == TargetKind::Site
+            && status.state.is_some_and(RequestState::holds);
         Some(Self {
+            held: holds_sites.then(|| request.spec.clone()),
             not_before_time: request.spec.not_before_time,
             format: format!("reprieve.dev/scheduled-record/v{version}"),
             request: RequestRecord::of(request),
@@ -182,9 +190,8 @@ impl ScheduledRecord {
 
 impl Store {
     pub async fn record_scheduled(&self, record: &ScheduledRecord) -> Result<(), StoreError> {
-        self.put_once(&format!("{SCHEDULED}/{}.json", segment(&record.request.uid)), record)
-            .await
-            .map(drop)
+        let location = format!("{SCHEDULED}/{}.json", segment(&record.request.uid));
+        self.overwrite_document(&location, record).await
     }
 
     /// Reads the approved requests whose end is not recorded.

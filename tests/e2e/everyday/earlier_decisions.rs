@@ -2,14 +2,14 @@
 
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Office, SIGNING_KEY};
 use crate::plugin::PluginUser;
 use crate::real_node::stage::eventually;
 use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
-use crate::support::user::User;
+use crate::support::user::{User, expect_condition};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
@@ -56,6 +56,20 @@ async fn a_new_cluster_gets_no_deleted_policy_and_hears_of_the_lost_request() {
     eprintln!("{}", plugin.expect_line("restore all --yes", 0, &named));
     assert_eq!(policies(), [true, false, false]);
 
-    plugin.expect_line(&format!("{request} --yes --name=again"), 0, &[]);
-    admin.wait_for_state("again", "AwaitingApproval");
+    let is_held = |list: &Value| !list["items"][0]["status"]["retention"].is_null();
+    let again = admin.wait_until("dreq", "a new hold", is_held)["items"][0].take();
+    assert_eq!(again["spec"]["target"]["ids"], json!(["site-cork"]));
+    expect_condition(&again, "Approved", &["False AwaitingApprovals", "0 of"]);
+    assert_eq!(admin.get("site cork")["status"]["state"], "PendingDeletion");
+
+    // A cancellation is final, so the operator holds nothing a third time.
+    plugin.expect_line(
+        &format!("cancel {}", again["metadata"]["name"].as_str().expect("a name")),
+        0,
+        &[],
+    );
+    admin.wait_until("site cork", "no lost request", |it| {
+        it["status"]["state"] == "Active" && !it.to_string().contains("ScheduledRequestLost")
+    });
+    assert_eq!(admin.get("dreq")["items"].as_array().map(Vec::len), Some(1));
 }
