@@ -217,14 +217,6 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - message: >-
-                spec is immutable except for cancel and draft; cancel this DeletionRequest and
-                create a new one
-              rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
-            - message: >-
-                action, notBeforeTime and namespaces are immutable; cancel this DeletionRequest
-                and create a new one
-              rule: "(has(self.action) ? self.action : 'Delete') == (has(oldSelf.action) ? oldSelf.action : 'Delete') && has(self.notBeforeTime) == has(oldSelf.notBeforeTime) && (!has(self.notBeforeTime) || self.notBeforeTime == oldSelf.notBeforeTime) && has(self.namespaces) == has(oldSelf.namespaces) && (!has(self.namespaces) || self.namespaces == oldSelf.namespaces)"
             - message: "the actions Release and Erase require target.kind: Site"
               rule: "!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'"
             - message: "namespaces requires action: Release and exactly one ID"
@@ -327,6 +319,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              corrections:
+                description: How often the request was refused and then corrected.
+                format: int64
+                nullable: true
+                type: integer
               erased:
                 description: |-
                   The purged Sites whose last backup, data key and retained volume are gone. The backup store has
@@ -1818,6 +1815,14 @@ spec:
         x-kubernetes-validations:
         - message: cancel cannot be undone; create a new DeletionRequest
           rule: "!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))"
+        - message: >-
+            spec is immutable except for cancel and draft; only a request that the operator
+            has refused can be corrected, so cancel this one and create a new one
+          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || self.spec.target == oldSelf.spec.target && self.spec.reason == oldSelf.spec.reason && has(self.spec.tenantMessage) == has(oldSelf.spec.tenantMessage) && (!has(self.spec.tenantMessage) || self.spec.tenantMessage == oldSelf.spec.tenantMessage) && has(self.spec.ticket) == has(oldSelf.spec.ticket) && (!has(self.spec.ticket) || self.spec.ticket == oldSelf.spec.ticket) && has(self.spec.maxEntities) == has(oldSelf.spec.maxEntities) && (!has(self.spec.maxEntities) || self.spec.maxEntities == oldSelf.spec.maxEntities) && has(self.spec.retentionSeconds) == has(oldSelf.spec.retentionSeconds) && (!has(self.spec.retentionSeconds) || self.spec.retentionSeconds == oldSelf.spec.retentionSeconds) && has(self.spec.override) == has(oldSelf.spec.override) && (!has(self.spec.override) || self.spec.override == oldSelf.spec.override) && (has(self.spec.expectedAlerts) && self.spec.expectedAlerts.size() > 0 ? has(oldSelf.spec.expectedAlerts) && self.spec.expectedAlerts == oldSelf.spec.expectedAlerts : !has(oldSelf.spec.expectedAlerts) || oldSelf.spec.expectedAlerts.size() == 0)"
+        - message: >-
+            action, notBeforeTime and namespaces are immutable; only a request that the
+            operator has refused can be corrected, so cancel this one and create a new one
+          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces)"
     selectableFields:
     - jsonPath: .status.state
     served: true

@@ -32,15 +32,16 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 
 use self::decide::decision::Effect;
-use self::facts::request::is_draft_status;
+use self::facts::request::{is_corrected, is_draft_status};
 use self::metrics::{RequestMetrics, set_state_time};
 use self::observe::Memory;
+pub(crate) use self::observe::preview::preview;
 use crate::cluster::runtime::history;
 use crate::cluster::runtime::metrics::{Kind, RequestCounts};
 use crate::cluster::{Context, Error, Result, Shutdown, chain, drive, write_status};
 use crate::kinds::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
-use crate::store::Store;
 use crate::store::history::RequestRecord;
+use crate::store::{Store, named_requests};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The requeue delay after a conflict.
@@ -78,11 +79,8 @@ async fn reconcile(
         return Ok(Action::await_change());
     };
     let mut decision = decide::decide(&facts, ctx.now());
-    if facts.request.has_ended() && !facts.request.spec.draft {
-        let record = RequestRecord::of(&facts.request);
-        if !ctx.history.record(&record.uid, store.record_request(&record)).await {
-            decision.requeue = Some(history::RETRY);
-        }
+    if !record(&ctx, &store, &facts.request).await? {
+        decision.requeue.get_or_insert(history::RETRY);
     }
     let done = match act::act(&ctx, &store, &facts, &decision.effects).await {
         Ok(done) if done.outdated => return Ok(Action::requeue(CONFLICT_DELAY)),
@@ -118,21 +116,40 @@ async fn reconcile(
         written => drop(written?),
     }
     // A draft is counted from its confirmation.
-    let draft = facts.request.spec.draft;
+    let is_inert = facts.request.spec.draft || decision.status.is_from_elsewhere();
     let confirmed = old.is_some_and(is_draft_status) && !is_draft_status(&decision.status);
-    if (old.is_none() && !draft) || confirmed {
+    if (old.is_none() && !is_inert) || confirmed {
         let target = &facts.request.spec.target;
         let kind = Kind { kind: target.kind.to_string() };
         let count = u64::try_from(target.ids.len()).unwrap_or(u64::MAX);
         ctx.metrics.requested_entities.get_or_create(&kind).inc_by(count);
     }
-    if !draft {
+    if !is_inert {
         ctx.metrics.of::<RequestMetrics>().record_status_change(old, &decision.status);
     }
     for event in &decision.events {
         ctx.record_event(&facts.request, event).await;
     }
     Ok(decision.requeue.map_or_else(Action::await_change, Action::requeue))
+}
+
+/// Writes the records of a request to the store. Returns false if that must be tried again.
+async fn record(ctx: &Context, store: &Store, request: &DeletionRequest) -> Result<bool> {
+    // The status of a corrected request describes another spec.
+    if request.is_inert() || is_corrected(request) {
+        return Ok(true);
+    }
+
+    let record = RequestRecord::of(request);
+    if request.has_ended()
+        && !ctx.history.record(&record.key(), store.record_request(&record)).await
+    {
+        return Ok(false);
+    }
+
+    let Some(state) = named_requests::state_to_record(request) else { return Ok(true) };
+    let write = store.record_name(request, state, ctx.cluster_id().await?);
+    Ok(ctx.history.record(&format!("{} {state:?}", record.key()), write).await)
 }
 
 fn is_conflict(error: &Error) -> bool {
@@ -159,7 +176,7 @@ fn is_refusal(error: &Error) -> bool {
 fn count(requests: &[Arc<DeserializeGuard<DeletionRequest>>]) -> RequestCounts {
     let mut counts = RequestCounts::default();
     let readable = requests.iter().filter_map(|request| request.0.as_ref().ok());
-    for request in readable.filter(|request| !request.spec.draft) {
+    for request in readable.filter(|request| !request.is_inert()) {
         let status = request.status.clone().unwrap_or_default();
         let state = status.state.unwrap_or(RequestState::Planning);
         *counts.states.entry(format!("{state:?}")).or_default() += 1;

@@ -21,6 +21,8 @@ use crate::store::history::ScheduledRecord;
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often the cache is checked for the Sites of a lost hold.
 const POLL: Duration = Duration::from_secs(2);
+/// The store has the end of a request a moment after the cluster.
+const RECORD_DELAY: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(30);
 const RELOAD: Duration = Duration::from_secs(600);
 
@@ -48,7 +50,8 @@ pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
         changed,
         lost: Lost::default(),
         holds: vec![],
-        refreshed: None,
+        due: Instant::now(),
+        has_changed: false,
         created: HashSet::new(),
     };
     repeat(ctx, scheduled, down).await;
@@ -62,8 +65,9 @@ struct Scheduled {
     lost: Lost,
     /// The lost requests whose Sites are not held again yet.
     holds: Vec<ScheduledRecord>,
-    /// When the store was last read, unless a request has changed since.
-    refreshed: Option<Instant>,
+    /// When to read the store again.
+    due: Instant,
+    has_changed: bool,
     created: HashSet<String>,
 }
 
@@ -72,9 +76,10 @@ impl Loop for Scheduled {
     const MAX_BACKOFF: Duration = RETRY;
 
     async fn reconcile(&mut self) -> Result<Duration> {
-        if self.refreshed.is_none_or(|time| time.elapsed() >= RELOAD) {
+        if self.due <= Instant::now() {
             self.holds = update(&self.ctx, &self.store, &self.fleet, &mut self.lost).await?;
-            self.refreshed = Some(Instant::now());
+            let awaits_record = std::mem::take(&mut self.has_changed) && !self.holds.is_empty();
+            self.due = Instant::now() + if awaits_record { RECORD_DELAY } else { RELOAD };
         }
 
         let site = |name: &str| self.fleet.shared_site(name)?.0.clone().ok();
@@ -92,7 +97,7 @@ impl Loop for Scheduled {
     async fn woken(&mut self) {
         tokio::time::sleep(PAUSE).await;
         self.changed.notified().await;
-        self.refreshed = None;
+        (self.due, self.has_changed) = (Instant::now(), true);
     }
 }
 

@@ -73,7 +73,7 @@ conditions! {
             PurgedBefore EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
             SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded OverrideRequired
             OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged InvalidNamespace
-            ReleasedFromReprieve Erased;
+            ReleasedFromReprieve Erased HandledElsewhere;
         Reconciling: Progressing;
         Stalled: Stalled WriteRefused Rejected Expired EntityTypeMismatch UnknownId AmbiguousId
             InOtherRequest EntityNotActive SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded

@@ -247,7 +247,8 @@ reasons! {
     ),
     /// An entity is in another open request.
     InOtherRequest: Some(
-        "Cancel the other DeletionRequest or wait until it ends. Then create this request again."
+        "Cancel the other DeletionRequest or wait until it ends. Then change this request, for example its \
+         `spec.reason`, so that it starts anew."
     ),
     /// The entities have different DeletionPolicies.
     SeveralPolicies: Some("Create a separate request for each policy."),
@@ -478,6 +479,8 @@ reasons! {
         "No action is needed if this was intended. Every entity that still exists was released. \
          Otherwise, create the request again."
     ),
+    /// Another cluster with the same backup store has ended this request, or has held its Sites.
+    HandledElsewhere: Some("No action is needed. To repeat the request, give it another name."),
     /// The entity was released and returned to its previous state.
     Released: None,
     /// The entity is held.

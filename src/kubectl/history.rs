@@ -22,7 +22,7 @@ pub async fn history(session: &Session, query: &Query) -> Result<Exit> {
 }
 
 pub async fn records(session: &Session) -> Result<Records> {
-    let requests = session.list(|it: &DeletionRequest| !it.spec.draft).await?;
+    let requests = session.list(|it: &DeletionRequest| !it.is_inert()).await?;
     let mut records = Records {
         requests: requests.iter().map(RequestRecord::of).collect(),
         ..Records::default()

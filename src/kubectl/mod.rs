@@ -1,7 +1,8 @@
 //! The `kubectl reprieve` plugin: everyday Reprieve tasks without writing YAML.
 //!
 //! The plugin shows what the operator reports, and writes objects with the user's own permissions.
-//! It must not make decisions or import the controllers, because only the operator's answer counts.
+//! It must not make decisions, because only the operator's answer counts. To check a manifest, which must work
+//! without any write, it calls the operator's own planner.
 
 mod approve;
 mod backup;
@@ -24,6 +25,7 @@ mod init;
 mod inspect;
 mod kinds;
 mod legal_hold;
+mod manifests;
 mod outcome;
 mod output;
 mod request;
@@ -75,7 +77,13 @@ enum Command {
     ///
     /// Creates a draft DeletionRequest, prints its plan and removes the draft. A draft cannot be
     /// approved and sends no notifications.
-    #[command(override_usage = target_usage("plan"))]
+    ///
+    /// Without KIND, `-f` checks the DeletionRequest manifests in a file or a directory. That writes
+    /// nothing, and needs only the role reprieve-viewer.
+    #[command(
+        override_usage = target_usage("plan") + "\n       kubectl reprieve plan --file <MANIFEST>",
+        mut_args = request::with_optional_kind
+    )]
     Plan(request::PlanArgs),
     /// Request a deletion: review the plan, confirm it and submit it for approval.
     #[command(override_usage = target_usage("request --reason <TEXT>"))]

@@ -25,6 +25,9 @@ pub enum Format {
     /// Only `timeline` has it.
     #[value(skip)]
     Html,
+    /// Only `plan` has it.
+    #[value(skip)]
+    Markdown,
 }
 
 /// Like `print!`, for text for people.
@@ -48,13 +51,16 @@ pub fn with_flag(command: clap::Command) -> clap::Command {
     }
     let flag =
         clap::Arg::new(FLAG).short('o').long("output").value_name("FORMAT").help("Output format");
-    if command.get_name() == "timeline" {
-        let format = |name: String| clap::ValueEnum::from_str(&name, false).unwrap_or(Format::Html);
-        return command.arg(flag.value_parser(
-            PossibleValuesParser::new(["wide", "json", "yaml", "html"]).map(format),
-        ));
-    }
-    command.arg(flag.value_parser(clap::value_parser!(Format))).mut_subcommands(with_flag)
+    let (names, own): (&[&str], _) = match command.get_name() {
+        "timeline" => (&["wide", "json", "yaml", "html"], Format::Html),
+        "plan" => (&["wide", "json", "yaml", "name", "markdown"], Format::Markdown),
+        _ => {
+            let flag = flag.value_parser(clap::value_parser!(Format));
+            return command.arg(flag).mut_subcommands(with_flag);
+        }
+    };
+    let format = move |name: String| clap::ValueEnum::from_str(&name, false).unwrap_or(own);
+    command.arg(flag.value_parser(PossibleValuesParser::new(names).map(format)))
 }
 
 /// Remembers the format of the command that runs.
@@ -102,10 +108,36 @@ where
 /// Like [`print`], for a result that is not an object of the cluster.
 pub fn print_value(value: &impl Serialize) -> Result<bool> {
     match FORMAT.get() {
-        None | Some(Format::Wide | Format::Html) => return Ok(false),
+        None | Some(Format::Wide | Format::Html | Format::Markdown) => return Ok(false),
         Some(Format::Json) => println!("{}", serde_json::to_string_pretty(value)?),
         Some(Format::Yaml) => print!("{}", yaml(&[value])),
         Some(Format::Name) => bail!("this command does not support -o name. Use json or yaml"),
     }
     Ok(true)
+}
+
+/// Prints a result for people. The title must not contain a user's free text.
+pub fn print_text(title: Option<&str>, text: &str) {
+    match (FORMAT.get(), title) {
+        (Some(Format::Markdown), _) => print!("{}", markdown(title, text)),
+        (_, Some(title)) => println!("{title}\n{text}"),
+        (_, None) => print!("{text}"),
+    }
+}
+
+/// Encloses the text in a fence that is longer than any in it, so that a tenant's name stays text.
+fn markdown(title: Option<&str>, text: &str) -> String {
+    let longest = text.split(|it| it != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest.max(2) + 1);
+    let heading = title.map(|it| format!("### {it}\n\n")).unwrap_or_default();
+    format!("{heading}{fence}text\n{}\n{fence}\n\n", text.trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_text_ends_the_fence() {
+        let text = super::markdown(Some("one"), "Acme\n```\n@all");
+        assert_eq!(text, "### one\n\n````text\nAcme\n```\n@all\n````\n\n");
+    }
 }

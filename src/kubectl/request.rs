@@ -8,11 +8,11 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::draft::{Confirmation, Draft, state};
-use super::output::{is_wide, print, say, show};
+use super::output::{print, print_text, say, show};
 use super::session::Session;
 use super::view::plan;
 use super::view::terms::terms;
-use super::{Exit, Interrupted, approve, ids, status};
+use super::{Exit, Interrupted, approve, ids, manifests, status};
 use crate::cli::terminal::{confirm, is_interactive};
 use crate::cli::times;
 use crate::kinds::format::counted;
@@ -112,7 +112,7 @@ impl Scope {
         reason: &str,
         ticket: Option<&str>,
     ) -> Result<DeletionRequest> {
-        let ids = self.targets.ids(session).await?;
+        let target = self.targets.target(session).await?;
         let mut metadata = match name {
             Some(name) => json!({ "name": name }),
             None => json!({ "generateName": "delete-" }),
@@ -122,7 +122,7 @@ impl Scope {
         let mut request = json!({
             "apiVersion": names::API_VERSION, "kind": "DeletionRequest", "metadata": metadata,
             "spec": {
-                "target": { "kind": self.targets.kind(), "ids": ids }, "reason": reason, "ticket": ticket,
+                "target": target, "reason": reason, "ticket": ticket,
                 "maxEntities": self.max_entities,
                 "expectedAlerts": self.expect_alert, "draft": true, "notBeforeTime": self.not_before,
                 "tenantMessage": self.tenant_message.as_ref().filter(|text| !text.trim().is_empty()),
@@ -147,7 +147,20 @@ async fn create_planned_draft<'a>(
     }
 }
 
+/// Lets `plan` take only a file. A manifest has its own options, so the others need a kind.
+pub fn with_optional_kind(arg: clap::Arg) -> clap::Arg {
+    match arg.get_id().as_str() {
+        "kind" => arg.required(false).required_unless_present("file"),
+        "file" => arg,
+        _ => arg.requires("kind"),
+    }
+}
+
 pub async fn plan(session: &Session, args: &PlanArgs) -> Result<Exit> {
+    if let Some(path) = args.scope.targets.manifests() {
+        return manifests::plan(session, path).await;
+    }
+
     let reason = "a preview by kubectl reprieve plan";
     let mut manifest = args.scope.manifest(session, None, reason, None).await?;
     manifest.spec.retention_seconds = args.window.retention_seconds;
@@ -159,12 +172,7 @@ async fn preview(session: &Session, manifest: &DeletionRequest) -> Result<Exit> 
     let outcome = draft.remove().await?;
     let refused = state(&request) == RequestState::Refused;
     if !print(std::slice::from_ref(&request))? {
-        show!("{}", plan::plan(&request, &session.reader, is_wide()));
-        if refused {
-            say!("{}", status::message(&request));
-        } else {
-            say!("\n{}\n{outcome}", terms(&request));
-        }
+        print_text(None, &manifests::describe(session, &request, &outcome));
     }
     Ok(if refused { Exit::Unsuccessful } else { Exit::Success })
 }

@@ -150,6 +150,7 @@ pub const HISTORIES: &str = "ledger/histories";
 pub const RELEASED_NAMESPACES: &str = "ledger/released-namespaces";
 pub const SCHEDULED: &str = "ledger/scheduled";
 pub const ENDED_REQUESTS: &str = "ledger/requests";
+pub const NAMED_REQUESTS: &str = "ledger/request-names";
 pub const ENDED_RESTORES: &str = "ledger/restores";
 
 pub const POLICIES: &str = "policies";

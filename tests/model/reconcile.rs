@@ -174,17 +174,7 @@ impl Model {
 
     fn others(&self, observation: &Observation) -> Vec<OpenRequest> {
         let other = observation.others[1 - observation.request_index].map(|id| self.request(id));
-        let open = other.filter(|r| {
-            !r.status.as_ref().and_then(|s| s.state).is_some_and(RequestState::is_final)
-        });
-        let open = open.map(|r| OpenRequest {
-            name: r.name_any(),
-            uid: r.uid().unwrap_or_default(),
-            created: r.meta().creation_timestamp.as_ref().map(Into::into),
-            target: r.spec.target.clone(),
-            just_confirmed: false,
-        });
-        open.into_iter().collect()
+        other.iter().filter_map(|it| OpenRequest::of(it)).collect()
     }
 
     /// Lists the writes for these effects in order, followed by the status write.

@@ -1130,6 +1130,13 @@ spec:
       DeletionRequest
     messageExpression: "'the annotation reprieve.dev/cancelled-by can be set only to your own user name, and only together with spec.cancel. To cancel the request: kubectl reprieve cancel ' + request.name"
     reason: Forbidden
+  - expression: >-
+      oldObject == null || dyn(oldObject).?status.?state.orValue('') != 'Refused' ||
+      dyn(object).spec == dyn(oldObject).spec || variables.cancels ||
+      variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username
+    message: only the requester can correct a refused DeletionRequest
+    messageExpression: "'DeletionRequest ' + request.name + ' was created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can correct it. To request the deletion yourself, create a new DeletionRequest: kubectl reprieve request --help'"
+    reason: Forbidden
   - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
     message: only the requester can confirm a draft
     messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl reprieve request --help'"

@@ -5,7 +5,7 @@ use crate::deletion::plan::scope;
 use crate::deletion::tests::fixtures::{
     approve, at, facts, other, plan_digest, policy, reason, state, step,
 };
-use crate::kinds::{ConditionType, Reason, RequestState, TargetKind};
+use crate::kinds::{ConditionType, RequestState, TargetKind};
 
 fn planned_draft() -> Facts {
     let mut facts = facts(&["a"]);
@@ -68,14 +68,15 @@ fn only_an_unconfirmed_draft_expires_early() {
 
 #[test]
 fn an_old_draft_does_not_displace_a_confirmed_request() {
-    let request = |created, just_confirmed| OpenRequest {
-        just_confirmed,
+    let request = |created, just_confirmed: bool| OpenRequest {
+        has_plan: !just_confirmed,
         ..other("o", at(created), TargetKind::Site, &["site-a"])
     };
     let draft = planned_draft();
     let mut confirmed = draft.clone();
     confirmed.request.spec.draft = false;
-    let ordinary = facts(&["a"]);
+    let mut ordinary = facts(&["a"]);
+    step(&mut ordinary, at(0));
     for (own, rival, refused) in [
         (&draft, request(1, false), true),
         (&confirmed, request(1, false), true),
@@ -85,7 +86,6 @@ fn an_old_draft_does_not_displace_a_confirmed_request() {
         (&confirmed, request(1, true), false),
     ] {
         let facts = Facts { others: vec![rival.clone()], ..own.clone() };
-        let reason = scope(&facts).err().map(|refusal| refusal.reason);
-        assert_eq!(reason, refused.then_some(Reason::InOtherRequest), "{rival:?}");
+        assert_eq!(scope(&facts).is_err(), refused, "{rival:?}");
     }
 }

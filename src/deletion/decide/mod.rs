@@ -3,6 +3,8 @@
 
 mod app_steps;
 mod approved;
+#[cfg(test)]
+mod correction_tests;
 pub mod decision;
 #[cfg(test)]
 mod draft_tests;
@@ -22,12 +24,12 @@ use std::time::Duration;
 use kube::{Resource, ResourceExt};
 
 use self::decision::{
-    Decision, Effect, REQUEUE_IDLE, end, evaluate_gates, has_approval_for, requested_ending, seal,
-    without_command,
+    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_IDLE, end, evaluate_gates, has_approval_for,
+    requested_ending, seal, without_command,
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::deletion::facts::request::{
-    Ending, first_requester, just_confirmed, resumes_hold, unmet_condition,
+    Ending, first_requester, is_corrected, just_confirmed, resumes_hold, unmet_condition,
 };
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::gates::approvals::{
@@ -50,8 +52,8 @@ const SCHEDULED_SECONDS: i64 = 60;
 pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut decision = decide_by_state(facts, now);
     decision.events.extend(stalled_event(facts, &decision.status));
-    if facts.request.spec.draft {
-        // Warning events are counted and forwarded, and a draft must not trigger alerts.
+    if facts.request.spec.draft || decision.status.is_from_elsewhere() {
+        // Warning events are counted and forwarded, and such a request must not trigger alerts.
         decision.events.iter_mut().for_each(|event| event.warning = false);
     }
     decision
@@ -60,7 +62,11 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
 fn decide_by_state(facts: &Facts, now: Time) -> Decision {
     let mut status = facts.request.status.clone().unwrap_or_default();
     status.observed_generation = facts.request.metadata.generation;
+    if let Some(ending) = ending_elsewhere(facts) {
+        return end(facts, status, ending, now);
+    }
     match status.state.unwrap_or(RequestState::Planning) {
+        RequestState::Refused if is_corrected(&facts.request) => start_anew(&status),
         RequestState::Planning | RequestState::AwaitingApproval | RequestState::Approved => {
             before_quorum(facts, status, now)
         }
@@ -80,6 +86,36 @@ fn decide_by_state(facts: &Facts, now: Time) -> Decision {
             Decision { effects, status, events: vec![], requeue: None }
         }
     }
+}
+
+/// Ends the copy of a request that a sync has applied to a new cluster.
+fn ending_elsewhere(facts: &Facts) -> Option<Ending> {
+    let message = match facts.state_elsewhere? {
+        state if state.is_final() => format!(
+            "nothing to do, because this request has ended as {state:?} in another cluster; to repeat it, rename it"
+        ),
+        // A recorded cancellation keeps the lost hold from being resumed.
+        _ if facts.request.spec.cancel => return None,
+        _ => format!(
+            "nothing to do, because this request held its Sites in another cluster; after their restore, approve \
+             or cancel the request {}…",
+            names::RESUMED_PREFIX
+        ),
+    };
+    Some(Ending { state: RequestState::Cancelled, reason: Reason::HandledElsewhere, message })
+}
+
+/// Drops everything that was recorded for the refused spec.
+fn start_anew(refused: &DeletionRequestStatus) -> Decision {
+    let message = "the request was corrected, and starts anew";
+    let status = DeletionRequestStatus {
+        state: Some(RequestState::Planning),
+        message: Some(message.to_owned()),
+        corrections: Some(refused.corrections.unwrap_or(0) + 1),
+        ..Default::default()
+    };
+    let events = vec![EventRecord::normal(Reason::PlanChanged, message)];
+    Decision { effects: vec![], status, events, requeue: Some(Duration::ZERO) }
 }
 
 /// Returns an event when a purge first becomes stalled.
@@ -112,6 +148,11 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     }
     let scope = match scope(facts) {
         Ok(scope) => scope,
+        Err(Refused { reason: Reason::Progressing, message, .. }) => {
+            status.state.get_or_insert(RequestState::Planning);
+            status.message = Some(message);
+            return Decision { effects, status, events: vec![], requeue: Some(REQUEUE_BLOCKED) };
+        }
         Err(refused) => return refuse(facts, status, refused, now),
     };
     let before = status.plan.as_ref().and_then(|p| p.digest.clone());

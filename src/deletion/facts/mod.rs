@@ -32,8 +32,8 @@ use crate::cluster::objects::references;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::hold::workload::{Claim, HeldObject};
 use crate::kinds::{
-    App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, Site, Target, Time,
-    names,
+    App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, RequestState, Site,
+    Target, Time, names,
 };
 use crate::store::erasure::PurgedSite;
 
@@ -68,6 +68,8 @@ pub struct Facts {
     /// Whether only the entity that is being purged was read. The gates cannot be evaluated on such
     /// facts, and do not need to be.
     pub only_purging_entity: bool,
+    /// The last state of the same request in another cluster. Only read for a new request.
+    pub state_elsewhere: Option<RequestState>,
 }
 
 impl Facts {
@@ -89,6 +91,7 @@ impl Facts {
             api_time: now,
             prior_purge: PriorPurge::default(),
             only_purging_entity: false,
+            state_elsewhere: None,
         }
     }
 
@@ -295,8 +298,23 @@ pub struct OpenRequest {
     pub uid: String,
     pub created: Option<Time>,
     pub target: Target,
-    /// Whether it was a draft when it was last planned.
-    pub just_confirmed: bool,
+    pub has_plan: bool,
+    pub is_ending: bool,
+}
+
+impl OpenRequest {
+    pub fn of(request: &DeletionRequest) -> Option<Self> {
+        let is_ending = request::end_requested(request)
+            || request.status.as_ref().and_then(request::recorded_ending).is_some();
+        (!request.has_ended() && !request.spec.draft).then(|| Self {
+            name: request.name_any(),
+            uid: request.uid().unwrap_or_default(),
+            created: request.meta().creation_timestamp.as_ref().map(Time::from),
+            target: request.spec.target.clone(),
+            has_plan: request::has_plan(request),
+            is_ending,
+        })
+    }
 }
 
 pub(crate) fn count(n: usize) -> i64 {

@@ -75,6 +75,20 @@ pub(crate) fn just_confirmed(request: &DeletionRequest) -> bool {
     !request.spec.draft && request.status.as_ref().is_some_and(is_draft_status)
 }
 
+/// Whether the request was planned as a confirmed one, which reserves its targets.
+pub(crate) fn has_plan(request: &DeletionRequest) -> bool {
+    let status = request.status.as_ref().filter(|it| !is_draft_status(it));
+    status.and_then(|it| it.plan.as_ref()).is_some_and(|it| it.digest.is_some())
+}
+
+/// Whether the spec of a refused request has changed since the refusal.
+pub(crate) fn is_corrected(request: &DeletionRequest) -> bool {
+    let observed = request.status.as_ref().and_then(|it| it.observed_generation);
+    request.is_correctable()
+        && request.meta().deletion_timestamp.is_none()
+        && observed.is_some_and(|it| Some(it) < request.meta().generation)
+}
+
 /// Whether the request was cancelled, deleted or rejected.
 pub(crate) fn end_requested(request: &DeletionRequest) -> bool {
     let rejected = |key: &String| key.starts_with(names::REJECTION_PREFIX);

@@ -179,7 +179,7 @@ fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Ve
             format!(
                 "this request does not need spec.override, which is only for more than {}, an \
                  unprotected volume, external data, or a backend that the whole cluster depends \
-                 on; recreate the request without it",
+                 on; remove it",
                 counted(soft, kind)
             ),
         ));

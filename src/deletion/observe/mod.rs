@@ -11,6 +11,7 @@ mod external;
 mod finalizers;
 mod memory;
 mod pods;
+pub(super) mod preview;
 mod purging_entity;
 mod referrers;
 mod scope;
@@ -18,11 +19,12 @@ mod sites;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, ListParams};
 use kube::core::DeserializeGuard;
-use kube::{Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 
 use self::apps::read_app;
 use self::backup_diff::{read_digest, with_cancellation};
@@ -46,7 +48,9 @@ use crate::kinds::{
     DeletionPhase, DeletionPolicy, DeletionPolicySpec, DeletionRequest, EntityPhase, PlanEntity,
     RequestAction, RequestState, RestoreDrill, TargetKind, Time, names,
 };
-use crate::store::Store;
+use crate::store::{Store, named_requests};
+
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the facts for a request. Returns `None` if the request does not exist. If this fails, no
 /// decision is made.
@@ -62,6 +66,10 @@ pub(crate) async fn observe(
     let Some(request) = requests.get_opt(name).await.during(operation)? else {
         return Ok(None);
     };
+    let state_elsewhere = read_state_elsewhere(ctx, store, &request).await?;
+    if state_elsewhere.is_some() {
+        return Ok(Some(Facts { state_elsewhere, ..Facts::of(request, ctx.now()) }));
+    }
     if request.spec.action() == RequestAction::Erase && !request.has_ended() {
         return observe_erasure(ctx, store, memory, request).await.map(Some);
     }
@@ -69,7 +77,7 @@ pub(crate) async fn observe(
         if let Some(entity) = purging_entity(&request) {
             archive::check(ctx, store, memory, &mut facts, entity).await;
         }
-        let policies = read_policies(ctx, facts.sites.values(), None).await?;
+        let policies = read_policies(&ctx.client, facts.sites.values(), None).await?;
         facts.policies = policies;
         external::read(ctx, memory, &mut facts).await;
         return Ok(Some(facts));
@@ -102,7 +110,8 @@ pub(crate) async fn observe(
     if !state.is_final() && !ends {
         // Read the plan's policy even if no Site refers to it, because it still applies.
         let head = status.plan.as_ref().and_then(|p| p.head.as_ref());
-        policies = read_policies(ctx, sites.values(), head.map(|h| h.policy_name.clone())).await?;
+        policies =
+            read_policies(&ctx.client, sites.values(), head.map(|h| h.policy_name.clone())).await?;
         guard = observe_guard(ctx, &probe_targets(&request, &sites, planned)).await?;
     }
     let next = next_entity(planned).filter(|_| state == RequestState::Purging);
@@ -152,6 +161,20 @@ pub(crate) async fn observe(
     Ok(Some(facts))
 }
 
+/// A store that does not answer has no record, because a plan needs no store, and deletes nothing by itself.
+async fn read_state_elsewhere(
+    ctx: &Context,
+    store: &Store,
+    request: &DeletionRequest,
+) -> Result<Option<RequestState>> {
+    if request.status.is_some() || !named_requests::is_named(request) {
+        return Ok(None);
+    }
+    let cluster = ctx.cluster_id().await?;
+    let read = tokio::time::timeout(RECORD_TIMEOUT, store.state_elsewhere(request, &cluster));
+    Ok(read.await.ok().and_then(|it| it.ok()).flatten())
+}
+
 /// Reads the facts for a request with the action `Erase`, whose targets exist only in the store.
 async fn observe_erasure(
     ctx: &Context,
@@ -173,11 +196,11 @@ async fn observe_erasure(
                 .extend(store.purged_site(id).await.map_err(failed)?.map(|it| (id.clone(), it)));
         }
         facts.holders = lookup(&ctx.client, ids).await?;
-        facts.others = scope::other_requests(ctx, &facts.request).await?;
+        facts.others = scope::other_requests(&ctx.client, &facts.request).await?;
         let head = status.plan.as_ref().and_then(|plan| plan.head.as_ref());
         let names = facts.purged.values().map(|site| erasable::policy_name(site).to_owned());
         let names: Vec<String> = names.chain(head.map(|head| head.policy_name.clone())).collect();
-        facts.policies = read_policies(ctx, facts.sites.values(), names).await?;
+        facts.policies = read_policies(&ctx.client, facts.sites.values(), names).await?;
         facts.guard = observe_guard(ctx, &probe_targets(&facts.request, &facts.sites, &[])).await?;
         let (plan, is_due) = (status.plan.as_ref(), status.state == Some(RequestState::Purging));
         facts.alerts = alerts::query(&memory.sources, ctx, plan, &facts.policies, is_due).await;
@@ -269,11 +292,11 @@ async fn read_last_drill(ctx: &Context) -> Result<Option<Time>> {
 }
 
 async fn read_policies<'a>(
-    ctx: &Context,
+    client: &Client,
     sites: impl Iterator<Item = &'a SiteFacts>,
     more: impl IntoIterator<Item = String>,
 ) -> Result<BTreeMap<String, PolicyFacts>> {
-    let api: Api<DeletionPolicy> = Api::all(ctx.client.clone());
+    let api: Api<DeletionPolicy> = Api::all(client.clone());
     let mut all = BTreeMap::new();
     let named = sites.map(|s| s.site.spec.policy_ref.name.clone());
     let names: BTreeSet<String> = named.chain(more).collect();

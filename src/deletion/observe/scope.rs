@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use kube::api::{Api, ListParams};
-use kube::{Resource, ResourceExt};
+use kube::{Client, ResourceExt};
 
 use super::apps::observe_apps;
 use super::memory::Memory;
@@ -15,11 +15,10 @@ use crate::cluster::{
     Context, During, EntityRef, EntityRow, FEW_IDS, Result, by_id, by_name, list_entities, lookup,
 };
 use crate::deletion::facts::final_snapshot;
-use crate::deletion::facts::request::just_confirmed;
 use crate::deletion::facts::{AppFacts, OpenRequest, SiteFacts, app_key};
 use crate::deletion::plan::are_too_many;
 use crate::hold::workload::HeldObject;
-use crate::kinds::{DeletionRequest, PlanEntity, RequestState, Site, Target, TargetKind, Time};
+use crate::kinds::{DeletionRequest, PlanEntity, RequestState, Site, Target, TargetKind};
 
 /// The maximum number of IDs for which a plan lists individual workloads.
 const MAX_DETAILED_IDS: usize = 100;
@@ -52,7 +51,7 @@ pub(super) async fn observe_planned(
     let of_apps = planned.iter().filter_map(|e| Some(e.site.as_ref()?.name.clone()));
     let names = of_sites.chain(of_apps).chain(sites_of(&apps)).collect();
     let mut sites = sites::sites(ctx, &names, request).await?;
-    sites::read_apps(ctx, &mut sites).await?;
+    sites::read_apps(&ctx.client, &mut sites).await?;
     sites::read_claims(ctx, &mut sites).await?;
     sites::read_backups(ctx, &mut sites, request).await?;
     workloads::read(ctx, &mut sites).await?;
@@ -89,7 +88,7 @@ pub(super) async fn observe_scope(
     let planned = request.status.as_ref().is_some_and(|status| status.plan.is_some());
     let max_age = if planned { REFRESH_INTERVAL } else { Duration::ZERO };
     let Target { kind, ids } = &request.spec.target;
-    let others = other_requests(ctx, request).await?;
+    let others = other_requests(&ctx.client, request).await?;
     let few = ids.len() <= FEW_IDS;
     let wanted: HashSet<&str> = ids.iter().map(String::as_str).collect();
     let is_requested = |row: &EntityRow| wanted.contains(row.id.as_str());
@@ -119,7 +118,7 @@ pub(super) async fn observe_scope(
     let mut sites = sites::sites(ctx, &names, request).await?;
     // Planning an App requires the objects that the other Apps have applied.
     if few || *kind == TargetKind::App {
-        sites::read_apps(ctx, &mut sites).await?;
+        sites::read_apps(&ctx.client, &mut sites).await?;
     }
     let namespaces = sites::namespaces_of(&sites);
     let inside = |row: &EntityRow| {
@@ -157,14 +156,14 @@ pub(super) async fn observe_scope(
     let (listed, ()) = tokio::try_join!(all_apps, read_contents)?;
     sites::set_apps(&mut sites, listed.iter().filter(|row| inside(row)));
     add(&mut holders, by_id(listed.into_iter().filter(is_requested)));
-    let names_for_ids = names_for_ids(ctx, ids, &holders).await?;
+    let names_for_ids = names_for_ids(&ctx.client, ids, &holders).await?;
     Ok(ScopeFacts { holders, names_for_ids, sites, apps, others, ..ScopeFacts::default() })
 }
 
 /// Maps unknown IDs that are Site names to the IDs of those Sites. Users confuse the two, because
 /// lists show the name first.
-async fn names_for_ids(
-    ctx: &Context,
+pub(super) async fn names_for_ids(
+    client: &Client,
     ids: &[String],
     holders: &HashMap<String, Vec<EntityRef>>,
 ) -> Result<BTreeMap<String, String>> {
@@ -174,7 +173,7 @@ async fn names_for_ids(
     };
     let unknown = ids.iter().filter(|id| !holders.contains_key(*id)).filter(is_name);
     let unknown = unknown.take(MAX_NAME_LOOKUPS).cloned().collect();
-    let api: Api<Site> = Api::all(ctx.client.clone());
+    let api: Api<Site> = Api::all(client.clone());
     let found = by_name(&api, &unknown, "Sites").await?;
     Ok(found.into_iter().map(|site| (site.name_any(), site.spec.id)).collect())
 }
@@ -186,20 +185,10 @@ fn add(holders: &mut HashMap<String, Vec<EntityRef>>, more: HashMap<String, Vec<
 }
 
 pub(super) async fn other_requests(
-    ctx: &Context,
+    client: &Client,
     own: &DeletionRequest,
 ) -> Result<Vec<OpenRequest>> {
-    let api: Api<DeletionRequest> = Api::all(ctx.client.clone());
+    let api: Api<DeletionRequest> = Api::all(client.clone());
     let list = api.list(&ListParams::default()).await.during("list DeletionRequests")?;
-    Ok(list
-        .into_iter()
-        .filter(|r| r.uid() != own.uid() && !r.has_ended() && !r.spec.draft)
-        .map(|r| OpenRequest {
-            name: r.name_any(),
-            uid: r.uid().unwrap_or_default(),
-            created: r.meta().creation_timestamp.as_ref().map(Time::from),
-            just_confirmed: just_confirmed(&r),
-            target: r.spec.target,
-        })
-        .collect())
+    Ok(list.iter().filter(|it| it.uid() != own.uid()).filter_map(OpenRequest::of).collect())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
 use kube::api::{Api, ApiResource, ListParams};
-use kube::{Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -79,9 +79,9 @@ pub(super) fn namespaces_of(sites: &Sites) -> HashSet<String> {
 }
 
 /// Adds the full App objects in its namespaces to each Site.
-pub(super) async fn read_apps(ctx: &Context, sites: &mut Sites) -> Result<()> {
+pub(super) async fn read_apps(client: &Client, sites: &mut Sites) -> Result<()> {
     let owners = owners(sites);
-    for app in list_in::<App>(ctx, &owners, "Apps").await? {
+    for app in list_in::<App>(client, &owners, "Apps").await? {
         for owner in owners.get(&app.namespace().unwrap_or_default()).into_iter().flatten() {
             sites.entry(owner.clone()).and_modify(|site| site.apps.push(app.clone()));
         }
@@ -91,7 +91,7 @@ pub(super) async fn read_apps(ctx: &Context, sites: &mut Sites) -> Result<()> {
 
 /// Lists one kind in these namespaces. `what` names the kind in errors.
 async fn list_in<K>(
-    ctx: &Context,
+    client: &Client,
     owners: &HashMap<String, Vec<String>>,
     what: &str,
 ) -> Result<Vec<K>>
@@ -100,7 +100,7 @@ where
 {
     let kind = Kind { resource: ApiResource::erase::<K>(&()), namespaced: true };
     let (namespaces, operation) = (owners.keys().cloned().collect(), format!("list the {what}"));
-    let all = match in_namespaces(&ctx.client, &kind, &namespaces, K::deserialize).await {
+    let all = match in_namespaces(client, &kind, &namespaces, K::deserialize).await {
         Err(CollectError::List { source, namespace: Some(namespace), .. }) => {
             return Err(*source).during(format!("{operation} in namespace {namespace}"));
         }
@@ -155,7 +155,7 @@ pub(super) async fn read_backups(
 
 pub(super) async fn read_claims(ctx: &Context, sites: &mut Sites) -> Result<()> {
     let owners = owners(sites);
-    let mut claims: Vec<PersistentVolumeClaim> = list_in(ctx, &owners, "claims").await?;
+    let mut claims: Vec<PersistentVolumeClaim> = list_in(&ctx.client, &owners, "claims").await?;
     // Skip generic ephemeral volumes, which are deleted with their Pod despite the hold.
     claims.retain(|claim| !is_derived(&json!(claim)));
     claims.sort_by_key(|claim| (claim.namespace(), claim.name_any()));

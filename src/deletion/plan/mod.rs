@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::request::{just_confirmed, requester, resumes_hold};
+use crate::deletion::facts::request::{has_plan, requester, resumes_hold};
 use crate::deletion::facts::warn_mode::retires;
 use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count, erasable};
 use crate::kinds::format::{counted, listed};
@@ -56,7 +56,7 @@ impl Scope {
     }
 }
 
-/// Why a request is refused. One bad ID refuses the whole request.
+/// Why a request is refused, or waits if the reason is `Progressing`. One bad ID refuses the whole request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Refused {
     pub reason: Reason,
@@ -99,8 +99,13 @@ pub(crate) fn scope(facts: &Facts) -> Result<Scope, Refused> {
             )),
         }
     }
+    let (waiting, bad): (Vec<_>, Vec<_>) =
+        bad.into_iter().partition(|(reason, _)| *reason == Reason::Progressing);
     if !bad.is_empty() {
         return Err(refused(target.kind, target.ids.len(), bad));
+    }
+    if let Some((reason, first)) = waiting.first() {
+        return Err(refuse_request(*reason, &first.message));
     }
     let mut policies = policies.into_values();
     match (policies.next(), policies.next()) {
@@ -207,14 +212,7 @@ fn entity<'a>(
         }
     };
     let live = live.filter(|live| live.uid() == holder.uid).ok_or_else(gone)?;
-    if let Some(other) = facts.others.iter().find(|other| contains(other, facts, id, live)) {
-        let message = format!(
-            "{} is already covered by the open DeletionRequest {}",
-            holder.describe(),
-            other.name
-        );
-        return Err((Reason::InOtherRequest, message));
-    }
+    check_queue(facts, &holder.describe(), |other| contains(other, id, live))?;
     if requester(facts) == Some(names::OPERATOR_USER)
         && !live.bypassed_guard()
         && !retires(facts, live)
@@ -257,13 +255,7 @@ fn purged_entity<'a>(
 ) -> Result<(PlanEntity, &'a PolicyFacts), (Reason, String)> {
     let site = facts.erasable(id)?;
     let planned = erasable::planned(site);
-    let covers =
-        |other: &&OpenRequest| is_older(other, facts) && other.target.ids.iter().any(|it| it == id);
-    if let Some(other) = facts.others.iter().find(covers) {
-        let message =
-            format!("{planned} is already covered by the open DeletionRequest {}", other.name);
-        return Err((Reason::InOtherRequest, message));
-    }
+    check_queue(facts, &planned.to_string(), |other| other.target.ids.iter().any(|it| it == id))?;
     let policy = policy(facts, erasable::policy_name(site), &planned.to_string())?;
     Ok((planned, policy))
 }
@@ -273,26 +265,47 @@ fn policy<'a>(facts: &'a Facts, name: &str, of: &str) -> Result<&'a PolicyFacts,
     facts.policies.get(name).ok_or_else(|| (Reason::PolicyNotFound, message()))
 }
 
-/// A draft queues behind every confirmed request, whatever its age. Otherwise, confirming an old
-/// draft would displace a request that people are already approving.
-fn is_older(other: &OpenRequest, facts: &Facts) -> bool {
-    let own = &facts.request;
-    let queued = (own.spec.draft, just_confirmed(own), facts.created(), &facts.request_uid());
-    (false, other.just_confirmed, other.created, &other.uid) < queued
+/// Checks that no request ahead of this one covers the entity. If that request may still be refused, or is
+/// ending, the reason is `Progressing`.
+fn check_queue(
+    facts: &Facts,
+    entity: &str,
+    covers: impl Fn(&OpenRequest) -> bool,
+) -> Result<(), (Reason, String)> {
+    let ahead = facts.others.iter().filter(|other| is_ahead(other, facts) && covers(other));
+    let stays = |other: &OpenRequest| other.has_plan && !other.is_ending;
+    let Some(other) = ahead.max_by_key(|other| stays(other)) else { return Ok(()) };
+
+    let name = &other.name;
+    Err(match stays(other) {
+        true => (
+            Reason::InOtherRequest,
+            format!("{entity} is already covered by the open DeletionRequest {name}"),
+        ),
+        false => (
+            Reason::Progressing,
+            format!("waiting for DeletionRequest {name}, which also covers {entity}"),
+        ),
+    })
 }
 
-/// Whether an older open request covers this entity, one of a Site's Apps, or an App's Site.
-fn contains(other: &OpenRequest, facts: &Facts, id: &str, live: LiveEntity<'_>) -> bool {
+/// A planned request goes first, whatever its age. Otherwise, confirming an old draft or correcting an old
+/// request would displace one that people are already approving.
+fn is_ahead(other: &OpenRequest, facts: &Facts) -> bool {
+    let own = &facts.request;
+    let queued = (own.spec.draft, !has_plan(own), facts.created(), &facts.request_uid());
+    (false, !other.has_plan, other.created, &other.uid) < queued
+}
+
+/// Whether a request covers this entity, one of a Site's Apps, or an App's Site.
+fn contains(other: &OpenRequest, id: &str, live: LiveEntity<'_>) -> bool {
     let has = |id: &str| other.target.ids.iter().any(|i| i == id);
     let site = live.site();
-    is_older(other, facts)
-        && match (live, other.target.kind) {
-            (LiveEntity::Site(_), TargetKind::Site) | (LiveEntity::App(..), TargetKind::App) => {
-                has(id)
-            }
-            (LiveEntity::Site(_), TargetKind::App) => site.apps.iter().any(|app| has(&app.spec.id)),
-            (LiveEntity::App(..), TargetKind::Site) => has(&site.site.spec.id),
-        }
+    match (live, other.target.kind) {
+        (LiveEntity::Site(_), TargetKind::Site) | (LiveEntity::App(..), TargetKind::App) => has(id),
+        (LiveEntity::Site(_), TargetKind::App) => site.apps.iter().any(|app| has(&app.spec.id)),
+        (LiveEntity::App(..), TargetKind::Site) => has(&site.site.spec.id),
+    }
 }
 
 /// Truncates the lists of volumes, workloads and other names to fit the status.

@@ -358,7 +358,7 @@ fn the_older_request_wins_then_the_smaller_uid() {
     ];
     for (other, refused) in table {
         let mut facts = facts(&["a"]);
-        facts.others = vec![other.clone()];
+        facts.others = vec![OpenRequest { has_plan: false, ..other.clone() }];
         assert_eq!(scope(&facts).is_err(), refused, "{other:?}");
     }
 }

@@ -185,7 +185,8 @@ pub fn other(name: &str, created: Time, kind: TargetKind, ids: &[&str]) -> OpenR
         name: name.to_owned(),
         uid: format!("uid-{name}"),
         created: Some(created),
-        just_confirmed: false,
+        has_plan: true,
+        is_ending: false,
         target: Target { kind, ids: ids.iter().map(|id| (*id).to_owned()).collect() },
     }
 }

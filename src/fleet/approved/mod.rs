@@ -58,7 +58,7 @@ impl Lost {
         let failed =
             |error| Error::other("compare the approved requests with the backup store", error);
         let is_in = |all: &[ScheduledRecord], one: &ScheduledRecord| {
-            all.iter().any(|it| it.request.uid == one.request.uid)
+            all.iter().any(|it| it.request.key() == one.request.key())
         };
 
         let stored = store.scheduled_records().await.map_err(failed)?.good;
@@ -86,11 +86,11 @@ impl Lost {
                     .any(|target| missing.iter().any(|it| it.sites.contains_key(&target.id)))
             });
         }
-        missing.retain(|record| self.ended.iter().all(|it| it.uid != record.request.uid));
+        missing.retain(|record| self.ended.iter().all(|it| it.key() != record.request.key()));
         self.missing = missing;
         let is_stored = |live: &ScheduledRecord| {
             stored.iter().any(|it| {
-                it.request.uid == live.request.uid && it.held.is_some() == live.held.is_some()
+                it.request.key() == live.request.key() && it.held.is_some() == live.held.is_some()
             })
         };
         Ok(live.iter().filter(|it| !is_stored(it)).cloned().collect())

@@ -249,6 +249,19 @@ pub(super) fn requested_by() -> GuardPolicy {
                      cancel ' + request.name",
             },
             Check {
+                what: "Correcting the spec of a refused DeletionRequest",
+                who: "the requester",
+                allow: "oldObject == null || dyn(oldObject).?status.?state.orValue('') != 'Refused'
+                    || dyn(object).spec == dyn(oldObject).spec || variables.cancels
+                    || variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('')
+                        == request.userInfo.username",
+                message: "only the requester can correct a refused DeletionRequest",
+                explain: "'DeletionRequest ' + request.name + ' was created by ' + \
+                     variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('an unknown user') + \
+                     ', and only that user can correct it. To request the deletion yourself, \
+                     create a new DeletionRequest: kubectl reprieve request --help'",
+            },
+            Check {
                 what: "Confirming a draft (setting `spec.draft` to false or removing it)",
                 who: "the requester",
                 allow: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::plan::{Plan, RequestAction, TargetKind};
 use crate::kinds::condition::Condition;
-use crate::kinds::nullable;
 use crate::kinds::time::Time;
+use crate::kinds::{ConditionType, Conditions, Reason, nullable};
 
 /// The targets, reason and limits of a deletion. Creating a DeletionRequest starts a dry run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,6 +23,8 @@ use crate::kinds::time::Time;
     derive = "PartialEq",
     selectable = ".status.state",
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new DeletionRequest"),
+    validation = Rule::new("has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || self.spec.target == oldSelf.spec.target && self.spec.reason == oldSelf.spec.reason && has(self.spec.tenantMessage) == has(oldSelf.spec.tenantMessage) && (!has(self.spec.tenantMessage) || self.spec.tenantMessage == oldSelf.spec.tenantMessage) && has(self.spec.ticket) == has(oldSelf.spec.ticket) && (!has(self.spec.ticket) || self.spec.ticket == oldSelf.spec.ticket) && has(self.spec.maxEntities) == has(oldSelf.spec.maxEntities) && (!has(self.spec.maxEntities) || self.spec.maxEntities == oldSelf.spec.maxEntities) && has(self.spec.retentionSeconds) == has(oldSelf.spec.retentionSeconds) && (!has(self.spec.retentionSeconds) || self.spec.retentionSeconds == oldSelf.spec.retentionSeconds) && has(self.spec.override) == has(oldSelf.spec.override) && (!has(self.spec.override) || self.spec.override == oldSelf.spec.override) && (has(self.spec.expectedAlerts) && self.spec.expectedAlerts.size() > 0 ? has(oldSelf.spec.expectedAlerts) && self.spec.expectedAlerts == oldSelf.spec.expectedAlerts : !has(oldSelf.spec.expectedAlerts) || oldSelf.spec.expectedAlerts.size() == 0)").message("spec is immutable except for cancel and draft; only a request that the operator has refused can be corrected, so cancel this one and create a new one"),
+    validation = Rule::new("has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces)").message("action, notBeforeTime and namespaces are immutable; only a request that the operator has refused can be corrected, so cancel this one and create a new one"),
     doc = "A DeletionRequest requests the deletion of Sites or Apps. Creating one starts a dry run \
          that writes a plan to the status. Nothing else happens until a quorum approves the \
          digest of that plan. Before Kubernetes 1.36, set the annotation reprieve.dev/requested-by \
@@ -79,9 +81,6 @@ use crate::kinds::time::Time;
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)").message("spec is immutable except for cancel and draft; cancel this DeletionRequest and create a \
-         new one"),
-    validation = Rule::new("(has(self.action) ? self.action : 'Delete') == (has(oldSelf.action) ? oldSelf.action : 'Delete') && has(self.notBeforeTime) == has(oldSelf.notBeforeTime) && (!has(self.notBeforeTime) || self.notBeforeTime == oldSelf.notBeforeTime) && has(self.namespaces) == has(oldSelf.namespaces) && (!has(self.namespaces) || self.namespaces == oldSelf.namespaces)").message("action, notBeforeTime and namespaces are immutable; cancel this DeletionRequest and create a new one"),
     validation = Rule::new("!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'").message("the actions Release and Erase require target.kind: Site"),
     validation = Rule::new("!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1").message("namespaces requires action: Release and exactly one ID"),
     validation = Rule::new("!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)").message("a confirmed DeletionRequest cannot become a draft; cancel it and create a new one")
@@ -223,12 +222,30 @@ impl DeletionRequest {
     pub fn has_ended(&self) -> bool {
         self.status.as_ref().is_some_and(DeletionRequestStatus::has_ended)
     }
+
+    /// Returns whether the operator has refused the request, so that its spec can be changed.
+    pub fn is_correctable(&self) -> bool {
+        let status = self.status.as_ref();
+        status.is_some_and(|it| it.state == Some(RequestState::Refused) && it.rejections.is_empty())
+    }
+
+    /// Returns whether nobody has asked this cluster for a deletion, so that nothing is recorded or sent.
+    pub fn is_inert(&self) -> bool {
+        self.spec.draft
+            || self.status.as_ref().is_some_and(DeletionRequestStatus::is_from_elsewhere)
+    }
 }
 
 impl DeletionRequestStatus {
     /// Returns whether the request is in a final state.
     pub fn has_ended(&self) -> bool {
         self.state.is_some_and(RequestState::is_final)
+    }
+
+    /// Returns whether another cluster has handled the request.
+    pub fn is_from_elsewhere(&self) -> bool {
+        let result = self.conditions.get(ConditionType::Succeeded);
+        result.is_some_and(|it| it.reason == Reason::HandledElsewhere.as_str())
     }
 }
 
@@ -252,6 +269,9 @@ pub struct DeletionRequestStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// How often the request was refused and then corrected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrections: Option<i64>,
     /// The exact scope of the deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Plan>,
@@ -302,7 +322,8 @@ pub enum RequestState {
     Purging,
     /// Every entity in the plan has been deleted.
     Completed,
-    /// A gate refused the request, or a user rejected it. Nothing was deleted.
+    /// A gate refused the request, or a user rejected it. Nothing was deleted. Unless it was rejected, its
+    /// requester can correct the spec.
     Refused,
     /// The request was not approved in time. Nothing was deleted.
     Expired,

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 
+pub use self::file::MAX_BYTES;
 use super::session::{Session, with_advice};
 use crate::cluster::{During as _, Pages, list_entities};
 use crate::kinds::format::counted;
-use crate::kinds::{App, Site, TargetKind};
+use crate::kinds::{App, Site, Target, TargetKind};
 
 /// The maximum number of IDs in one DeletionRequest.
-const MAX_IDS: usize = 1000;
+pub const MAX_IDS: usize = 1000;
 const PAGE_SIZE: u32 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -37,8 +38,8 @@ impl From<Kind> for TargetKind {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// Kind of the objects to delete.
-    #[arg(value_enum, value_name = "KIND", ignore_case = true)]
-    kind: Kind,
+    #[arg(value_enum, value_name = "KIND", ignore_case = true, required = true)]
+    kind: Option<Kind>,
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -73,12 +74,14 @@ pub struct Selection {
 }
 
 impl Args {
-    pub fn kind(&self) -> TargetKind {
-        self.kind.into()
+    pub async fn target(&self, session: &Session) -> Result<Target> {
+        let kind = self.kind.context("name the kind: site or app")?.into();
+        Ok(Target { kind, ids: self.selection.ids(session, kind, &self.table).await? })
     }
 
-    pub async fn ids(&self, session: &Session) -> Result<Vec<String>> {
-        self.selection.ids(session, self.kind(), &self.table).await
+    /// Returns the file if no kind says that it lists IDs.
+    pub fn manifests(&self) -> Option<&Path> {
+        self.selection.file.as_deref().filter(|_| self.kind.is_none())
     }
 }
 
@@ -144,7 +147,7 @@ where
 }
 
 /// Reads at most one byte more than the size limit, so that an endless pipe is also rejected.
-fn read(path: &Path) -> Result<Vec<u8>> {
+pub fn read(path: &Path) -> Result<Vec<u8>> {
     let (mut bytes, limit) = (vec![], file::MAX_BYTES as u64 + 1);
     let context = || format!("cannot read {}", path.display());
     if path == Path::new("-") {

@@ -30,7 +30,7 @@ pub fn topics(facts: &Facts) -> Vec<Topic> {
     };
     let both = [Audience::Operators, Audience::Approvers];
     // A draft sends no notifications, however it ends.
-    let confirmed = || facts.requests.iter().filter(|request| !request.spec.draft);
+    let confirmed = || facts.requests.iter().filter(|request| !request.is_inert());
     both.into_iter().flat_map(|audience| confirmed().map(move |r| topic(r, audience))).collect()
 }
 
@@ -143,7 +143,8 @@ impl Request {
             Some(RequestState::Cancelled | RequestState::Expired) => MessageEvent::RequestCancelled,
             _ => return all,
         };
-        add(event, "", status.completion_time, &|| {
+        let corrections = status.corrections.map(|it| it.to_string()).unwrap_or_default();
+        add(event, &corrections, status.completion_time, &|| {
             let ended = status.conditions.get(ConditionType::Succeeded);
             let why = ended.map(|ended| &ended.message).or(status.message.as_ref());
             json!({ "why": why, "word": ended.map(|ended| &ended.reason) })

@@ -25,6 +25,8 @@ pub struct RequestRecord {
     format: String,
     pub name: String,
     pub uid: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    corrections: Option<i64>,
     pub action: RequestAction,
     pub kind: TargetKind,
     pub state: RequestState,
@@ -54,6 +56,11 @@ pub struct TargetRecord {
 }
 
 impl RequestRecord {
+    /// Tells apart the refused specs of one request from its last one.
+    pub fn key(&self) -> String {
+        self.corrections.map_or_else(|| self.uid.clone(), |count| format!("{}-{count}", self.uid))
+    }
+
     pub fn of(request: &DeletionRequest) -> Self {
         let (spec, status) = (&request.spec, request.status.clone().unwrap_or_default());
         let state = status.state.unwrap_or(RequestState::Planning);
@@ -85,6 +92,7 @@ impl RequestRecord {
             format: "reprieve.dev/request-record/v1".to_owned(),
             name: request.name_any(),
             uid: request.uid().unwrap_or_default(),
+            corrections: status.corrections,
             action: spec.action(),
             kind: spec.target.kind,
             state,
@@ -190,7 +198,7 @@ impl ScheduledRecord {
 
 impl Store {
     pub async fn record_scheduled(&self, record: &ScheduledRecord) -> Result<(), StoreError> {
-        let location = format!("{SCHEDULED}/{}.json", segment(&record.request.uid));
+        let location = format!("{SCHEDULED}/{}.json", segment(&record.request.key()));
         self.overwrite_document(&location, record).await
     }
 
@@ -207,7 +215,7 @@ impl Store {
 
     /// Records an ended request, unless it is recorded already.
     pub async fn record_request(&self, record: &RequestRecord) -> Result<(), StoreError> {
-        let location = format!("{ENDED_REQUESTS}/{}.json", segment(&record.uid));
+        let location = format!("{ENDED_REQUESTS}/{}.json", segment(&record.key()));
         if self.size_of(&location).await.is_none() {
             self.put_once(&location, record).await?;
         }

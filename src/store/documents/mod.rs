@@ -10,6 +10,7 @@ pub mod ledger;
 pub mod legal_holds;
 pub mod lineage;
 pub mod messages;
+pub mod named_requests;
 mod page_key;
 pub mod policies;
 pub mod records;

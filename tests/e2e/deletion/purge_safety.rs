@@ -28,7 +28,7 @@ async fn a_purge_keeps_backups_and_external_data() {
     let location = first["location"].as_str().expect("a location");
     fs::remove_file(stage.sandbox.store_dir().join(location)).expect("the archive exists");
     stage.hold("cloud", "Site", &["id-cloud"], 15);
-    stage.admin.kubectl("delete configmap payment -n cloud").expect_ok();
+    stage.admin.collect_garbage("configmap payment -n cloud");
     external_data_outlives_the_purge(&stage);
 
     let purged = stage.alice.wait_for_state("lost", "Completed");

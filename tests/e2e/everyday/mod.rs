@@ -11,6 +11,7 @@ mod legal_hold;
 #[cfg(target_os = "linux")]
 mod long_history;
 mod on_change;
+mod pull_requests;
 mod release;
 mod repair;
 mod starting;

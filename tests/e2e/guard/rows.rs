@@ -694,7 +694,7 @@ fn fences() -> Vec<Row> {
             &format!("{fenced}/configmaps/kept"),
         )
         .denial_contains("DeletionRequest/leave holds")
-        .allowed_for(operator),
+        .allowed_for(&[Identity::Operator, Identity::Collector, Identity::Namespaces]),
         create("CREATE a fenced PVC", "persistentvolumeclaims", "wal", claim())
             .allowed_for(operator),
         create("CREATE another PVC", "persistentvolumeclaims", "back", claim())

@@ -339,14 +339,14 @@ pub fn rules() -> Vec<Case> {
         ),
         update(
             "DeletionRequest",
-            ".spec",
+            "",
             &["notBeforeTime"],
             json!({"/spec/action": "Delete"}),
             json!({"/spec/action": "Erase"}),
         ),
         update(
             "DeletionRequest",
-            ".spec",
+            "",
             &["notBeforeTime"],
             json!({"/spec/cancel": true}),
             json!({"/spec/notBeforeTime": "2030-01-02T00:00:00Z"}),
@@ -745,7 +745,7 @@ fn source(good: Value, bad: Value) -> Case {
 fn request(pointer: &str, value: Value) -> Case {
     Case {
         kind: "DeletionRequest",
-        path: ".spec",
+        path: "",
         keywords: &["spec is immutable"],
         update: true,
         good: json!({"/spec/cancel": true}),

@@ -136,7 +136,7 @@ fn lose_a_claim_while_held(stage: &TestCluster) {
     ]);
     stage.admin.wait_for_claim("fleet-4", "extra");
     stage.hold("mistaken", "Site", &["site-4"], 600);
-    stage.admin.kubectl("delete pvc extra -n fleet-4").expect_ok();
+    stage.admin.collect_garbage("pvc extra -n fleet-4");
     stage.cancel("mistaken");
     stage.admin.kubectl("wait --for=condition=Ready site fleet-4").expect_ok();
     let disk = stage.admin.get(&format!("pv {EXTRA}"));

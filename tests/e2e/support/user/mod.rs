@@ -272,6 +272,13 @@ impl User {
         live
     }
 
+    /// Deletes an object as the garbage collector, which a hold does not stop.
+    #[track_caller]
+    pub fn collect_garbage(&self, what: &str) {
+        let user = "system:serviceaccount:kube-system:generic-garbage-collector";
+        self.kubectl(&format!("delete {what} --as={user}")).expect_ok();
+    }
+
     /// Asks the operator to read a Backup's archive again, and waits until it has done so. A Backup that the
     /// operator deletes as surplus in the meantime is not an error.
     #[track_caller]
