@@ -1,7 +1,7 @@
-//! Shows a request that waits for its date on its Sites, and records each approved request in the backup store. A new cluster reports it from there,
+//! Shows a request that waits for approvals or for its date on its Sites, and records each approved request in the backup store. A new cluster reports it from there,
 //! and holds its Sites again. It never carries it out, because approvals are bound to the old objects.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,14 +28,19 @@ const RELOAD: Duration = Duration::from_secs(600);
 
 pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
     let changed = Arc::new(Notify::new());
-    for selector in ["status.state=Approved", approved::SELECTOR] {
+    for selector in [approved::AWAITING, "status.state=Approved", approved::SELECTOR] {
         let api = Api::<PartialObjectMeta<DeletionRequest>>::all(ctx.client.clone());
         let signal = changed.clone();
         // A request that purges writes its status all the time.
-        let known = parking_lot::Mutex::new(HashSet::new());
+        let known = parking_lot::Mutex::new(HashMap::new());
         follow(None, events(api, Some(selector.to_owned())), &down, move |event| {
             match event {
-                Event::Apply(it) if !known.lock().insert(it.uid()) => return,
+                Event::Apply(it) => {
+                    let generation = it.metadata.generation;
+                    if known.lock().insert(it.uid(), generation) == Some(generation) {
+                        return;
+                    }
+                }
                 Event::Delete(it) => _ = known.lock().remove(&it.uid()),
                 _ => {}
             }
@@ -119,7 +124,8 @@ async fn update(
         Ok(())
     }
     .await;
-    let notes = lost.notes(&live, ctx.now());
+    let mut notes = approved::awaiting(ctx).await?;
+    notes.extend(lost.notes(&live, ctx.now()));
     let old = fleet.rows().scheduled.replace(notes.clone());
     for site in fleet.sites() {
         let name = site.name_any();

@@ -99,7 +99,7 @@ condition_types! {
     FreezeWorks,
     /// A Site under a legal hold is backed up, and its volumes are retained. The message names what is not preserved.
     LegalHoldInForce,
-    /// An approved request for the Site or one of its Apps waits for its date. It is `False` if that request was lost.
+    /// An approved request for the Site or one of its Apps waits for its date. It is `False` if a request awaits approval, or was lost.
     DeletionScheduled,
     /// The recycle bin retains the Site's volumes and records its deletions, as the policy asks. This condition is present
     /// only while it is `False`.

@@ -40,7 +40,7 @@ conditions! {
             NamespaceLost ClaimTerminating;
         VolumesInBin: VolumeInBin;
         LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
-        DeletionScheduled: Scheduled ScheduledRequestLost;
+        DeletionScheduled: Scheduled AwaitingApprovals ScheduledRequestLost;
         Protected: VolumeNotRetained JournalStalled;
         Retiring: NamespacesDeleted RetirementDue;
         Reconciled: ReconcileFailed;

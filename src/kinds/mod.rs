@@ -54,7 +54,7 @@ pub use deletion::policy::{
 };
 pub use deletion::request::{
     Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
-    Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
+    Override, Progress, Rejection, RequestOverview, RequestState, RetentionWindow, Target, Wave,
 };
 pub use deletion::stateful::StatefulKind;
 pub use history::{Period, SiteHistory};

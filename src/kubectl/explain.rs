@@ -110,7 +110,7 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
         say!("Under a legal hold: {}", quoted(reason, 8192));
     }
     let is_notable = |it: &&serde_json::Value| {
-        it["status"] == "True"
+        (it["status"] == "True" || it["reason"] == crate::kinds::Reason::AwaitingApprovals.as_str())
             && [ConditionType::LegalHoldInForce, ConditionType::DeletionScheduled]
                 .iter()
                 .any(|type_| it["type"] == type_.as_str())

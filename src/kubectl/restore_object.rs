@@ -1,14 +1,22 @@
 //! Builds and creates the Restore object, for the commands that use one.
 
 use anyhow::{Context as _, Result, bail};
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::session::Session;
-use crate::kinds::Restore;
 use crate::kinds::format::quoted;
+use crate::kinds::{Restore, names};
 
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
-    session.create(&serde_json::from_value::<Restore>(restore)?, "create a Restore").await
+    let mut restore: Restore = serde_json::from_value(restore)?;
+    // The guard cannot set this annotation before Kubernetes 1.36.
+    if !restore.spec.dry_run
+        && let Ok(user) = session.user().await
+    {
+        restore.annotations_mut().insert(names::ANNOTATION_REQUESTED_BY.to_owned(), user);
+    }
+    session.create(&restore, "create a Restore").await
 }
 
 /// Converts the values of `--object` to `spec.include`.

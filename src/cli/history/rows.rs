@@ -90,6 +90,7 @@ impl Records {
         for it in &self.restores {
             all.extend(it.ids.iter().map(|id| Row {
                 object: Some(format!("restore/{}", it.name)),
+                requester: it.requester.clone(),
                 request_time: it.request_time,
                 ..Row::new("Restore", id, &it.outcome, it.end_time.or(it.request_time))
             }));

@@ -11,6 +11,8 @@ mod draft_tests;
 mod erase;
 mod fences;
 mod hold;
+#[cfg(test)]
+mod overview_tests;
 mod protection;
 mod purge;
 mod quarantine;
@@ -36,12 +38,13 @@ use crate::deletion::gates::approvals::{
     approval_events, approvals_required, count_approvals, missing_approvals,
 };
 use crate::deletion::gates::input::{GateInput, clocks_disagree};
+use crate::deletion::gates::rate_limit::last_slot;
 use crate::deletion::plan::digest::digest;
 use crate::deletion::plan::{Refused, Scope, scope, summary, totals};
 use crate::kinds::format::counted;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, PlanHead, Progress,
-    Reason, RequestAction, RequestState, Time, names,
+    Reason, RequestAction, RequestOverview, RequestState, Time, names,
 };
 
 /// The maximum time that a draft waits for its confirmation.
@@ -51,12 +54,33 @@ const SCHEDULED_SECONDS: i64 = 60;
 
 pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut decision = decide_by_state(facts, now);
+    update_overview(facts, &mut decision.status);
     decision.events.extend(stalled_event(facts, &decision.status));
     if facts.request.spec.draft || decision.status.is_from_elsewhere() {
         // Warning events are counted and forwarded, and such a request must not trigger alerts.
         decision.events.iter_mut().for_each(|event| event.warning = false);
     }
     decision
+}
+
+/// Sets what follows from the rest of the status. `before_quorum` sets the deadline of its states.
+fn update_overview(facts: &Facts, status: &mut DeletionRequestStatus) {
+    let digest = status.plan.as_ref().and_then(|it| it.digest.as_ref());
+    let given = status.approvals.iter().filter(|it| Some(&it.digest) == digest).count();
+    let approvals = status.approvals_required.filter(|_| digest.is_some());
+    let deadline_time = match status.state {
+        Some(RequestState::Held) => status.retention.as_ref().map(|it| it.end_time),
+        Some(state) if state.is_dry_run() => {
+            status.overview.as_ref().and_then(|it| it.deadline_time)
+        }
+        _ => None,
+    };
+
+    status.overview = Some(RequestOverview {
+        action: facts.request.spec.action(),
+        approvals: approvals.map(|required| format!("{given}/{required}")),
+        deadline_time,
+    });
 }
 
 fn decide_by_state(facts: &Facts, now: Time) -> Decision {
@@ -236,6 +260,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         let ending = Ending { state: RequestState::Expired, reason: Reason::Expired, message };
         return end(facts, status, ending, now);
     }
+    let mut deadline = since.map(|it| it.plus_seconds(expiry));
     let mut requeue = REQUEUE_IDLE;
     let is_ready = missing.is_none() && purge_blocker.is_none();
     // Require both clocks, as for the retention window.
@@ -247,6 +272,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
             "{}: approved; nothing changes until {start}, because of spec.notBeforeTime",
             summary::names(&plan.entities)
         ));
+        deadline = Some(start);
         requeue = Duration::from_secs(
             start.seconds_since(now).clamp(1, SCHEDULED_SECONDS).unsigned_abs(),
         );
@@ -274,6 +300,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         };
         status.message = Some(format!("{subject}: {}", missing.join("; in addition, ")));
     }
+    status.overview.get_or_insert_default().deadline_time = deadline;
     Decision { effects, status, events, requeue: Some(requeue) }
 }
 
@@ -323,6 +350,7 @@ fn plan(facts: &Facts, scope: &Scope, before: Option<&Plan>, now: Time) -> Plan 
     Plan {
         digest: Some(digest),
         planned_time,
+        last_purge_time: planned_time.and_then(|it| last_slot(facts, &head, entities.len(), it)),
         head: Some(head),
         totals: Some(totals(&scope.entities)),
         entities,

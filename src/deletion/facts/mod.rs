@@ -58,7 +58,7 @@ pub struct Facts {
     pub guard: GuardState,
     /// The response of each Alertmanager that was queried.
     pub alerts: AlertResponses,
-    /// Recent purges across all requests. Only read during the purge.
+    /// Recent purges across all requests. Read for the plan and during the purge.
     pub rolling: RollingFacts,
     /// When a RestoreDrill last succeeded. Only read if the policy requires a recent drill.
     pub last_drill: Option<Time>,

@@ -17,7 +17,7 @@ pub struct RollingFacts {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Ledger {
-    /// The ledger was not read, because no purge is due.
+    /// The ledger was not read, because neither a plan nor a purge is due.
     #[default]
     NotRead,
     /// The ledger does not exist. Contains evidence of an earlier purge if it should exist.

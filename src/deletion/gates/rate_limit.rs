@@ -8,12 +8,12 @@ use std::fmt::Write as _;
 
 use super::input::{GateInput, effective_policies};
 use crate::cluster::ObjectVersion;
-use crate::deletion::facts::count;
 use crate::deletion::facts::purge_ledger::{Entry, KEPT_SECONDS, Ledger, Trace, write};
+use crate::deletion::facts::{Facts, count};
 use crate::deletion::plan::NAMES_SHOWN;
 use crate::kinds::RequestAction;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{PlanEntity, Reason, Rolling, Time};
+use crate::kinds::{PlanEntity, PlanHead, Reason, Rolling, Time};
 
 /// The maximum age of an entry at the first DELETE, chosen to cover one reconcile. An older entry
 /// is rewritten. Each entry counts for this much longer than the policy's window, so that the limit
@@ -114,11 +114,53 @@ fn used<'a>(
     // Add the purged entities back. Otherwise the share would shrink with each purge, and 100%
     // would not allow all of them.
     let fleet = input.facts.rolling.fleet.saturating_add(count(entries.len()));
+    let limit = limit(rolling, fleet, erases(input));
+    Used { entries, limit, rolling: rolling.clone(), fleet }
+}
+
+fn limit(rolling: &Rolling, fleet: i64, erases: bool) -> i64 {
     // Round up.
     let share = fleet.saturating_mul(rolling.max_percent).saturating_add(99) / 100;
     // Purged Sites are no part of the fleet.
-    let limit = if erases(input) { rolling.max_entities } else { rolling.max_entities.min(share) };
-    Used { entries, limit, rolling: rolling.clone(), fleet }
+    if erases { rolling.max_entities } else { rolling.max_entities.min(share) }
+}
+
+/// Returns when the last of these entities gets its slot, if the plan is approved at once. Returns `None` if the
+/// limit does not delay it.
+pub(crate) fn last_slot(
+    facts: &Facts,
+    head: &PlanHead,
+    entities: usize,
+    planned: Time,
+) -> Option<Time> {
+    let spec = &facts.request.spec;
+    let (rolling, erases) =
+        (&head.policy.blast_radius.rolling, spec.action() == RequestAction::Erase);
+    let earlier = match &facts.rolling.ledger {
+        _ if spec.action() == RequestAction::Release => return None,
+        Ledger::Read(_, entries) => &entries[..],
+        Ledger::Missing(_) => &[],
+        Ledger::NotRead | Ledger::Unreadable(_) => return None,
+    };
+    let counts =
+        |it: &&Entry| it.kind == spec.target.kind && it.entity_uid.starts_with(ERASURE) == erases;
+    let mut ends: Vec<Time> =
+        earlier.iter().filter(counts).map(|it| expiry_time(it, rolling)).collect();
+
+    let first = Some(planned.plus_seconds(head.retention_seconds)).max(head.not_before_time)?;
+    let mut time = first;
+    for purged in 0..count(entities) {
+        loop {
+            ends.retain(|end| *end > time);
+            let used = count(ends.len());
+            if used < limit(rolling, facts.rolling.fleet - purged + used, erases) {
+                break;
+            }
+            time = *ends.iter().min()?;
+        }
+        ends.push(time.plus_seconds(rolling.window_seconds + FRESH_SECONDS));
+    }
+    (time > first).then_some(time)
 }
 
 /// Returns when an entry stops counting.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams};
-use kube::{Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use serde_json::json;
 
 use crate::cluster::{
@@ -16,17 +16,17 @@ use crate::kinds::{App, DeletionRequest, Site, TargetKind, Time, names};
 
 const ENTRIES: &str = "entries";
 
-fn api(ctx: &Context) -> Api<ConfigMap> {
-    Api::namespaced(ctx.client.clone(), names::OPERATOR_NAMESPACE)
+fn api(client: &Client) -> Api<ConfigMap> {
+    Api::namespaced(client.clone(), names::OPERATOR_NAMESPACE)
 }
 
-pub(crate) async fn observe(ctx: &Context, kind: TargetKind, now: Time) -> Result<RollingFacts> {
+pub(crate) async fn observe(client: &Client, kind: TargetKind, now: Time) -> Result<RollingFacts> {
     let fleet = match kind {
-        TargetKind::Site => count::<Site>(&ctx.client).await?,
-        TargetKind::App => count::<App>(&ctx.client).await?,
+        TargetKind::Site => count::<Site>(client).await?,
+        TargetKind::App => count::<App>(client).await?,
     };
     let operation = format!("read ConfigMap {}", names::LEDGER);
-    let ledger = match api(ctx).get_opt(names::LEDGER).await.during(operation)? {
+    let ledger = match api(client).get_opt(names::LEDGER).await.during(operation)? {
         Some(map) => match map.data.as_ref().and_then(|data| data.get(ENTRIES)) {
             _ if map.meta().deletion_timestamp.is_some() => {
                 Ledger::Unreadable(format!("ConfigMap {} is being deleted", names::LEDGER))
@@ -39,7 +39,7 @@ pub(crate) async fn observe(ctx: &Context, kind: TargetKind, now: Time) -> Resul
         },
         // The first purge creates the ledger. If a request records a purge, the ledger was lost.
         None => {
-            let requests: Api<DeletionRequest> = Api::all(ctx.client.clone());
+            let requests: Api<DeletionRequest> = Api::all(client.clone());
             let all = requests.list(&ListParams::default()).await;
             let all = all.during("list DeletionRequests")?;
             Ledger::Missing(purge_ledger::trace(all.iter(), now))
@@ -54,14 +54,14 @@ pub(crate) async fn write(ctx: &Context, ledger: Option<&ObjectVersion>, text: &
     match ledger {
         Some(precondition) => {
             let patch = json!({ "metadata": {}, "data": { (ENTRIES): text } });
-            patch_if_unchanged(&api(ctx), precondition, patch).await.map(drop)
+            patch_if_unchanged(&api(&ctx.client), precondition, patch).await.map(drop)
         }
         None => {
             let mut map = ConfigMap::default();
             map.metadata.name = Some(names::LEDGER.to_owned());
             map.metadata.namespace = Some(names::OPERATOR_NAMESPACE.to_owned());
             map.data = Some(BTreeMap::from([(ENTRIES.to_owned(), text.to_owned())]));
-            if create_if_absent(&api(ctx), &map).await? {
+            if create_if_absent(&api(&ctx.client), &map).await? {
                 return Ok(());
             }
             let what = format!("ConfigMap {} was created concurrently", map.name_any());

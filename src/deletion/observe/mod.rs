@@ -154,9 +154,9 @@ pub(crate) async fn observe(
     }
     // Read the time last, so that slow reads of a large Site do not look like clock skew.
     facts.api_time = api_server_time(client).await?;
-    if state == RequestState::Purging {
+    if state == RequestState::Purging || state.is_dry_run() && !ends {
         let kind = facts.request.spec.target.kind;
-        facts.rolling = rate_limit::observe(ctx, kind, facts.api_time).await?;
+        facts.rolling = rate_limit::observe(client, kind, facts.api_time).await?;
     }
     Ok(Some(facts))
 }
@@ -206,9 +206,10 @@ async fn observe_erasure(
         facts.alerts = alerts::query(&memory.sources, ctx, plan, &facts.policies, is_due).await;
     }
     facts.api_time = api_server_time(&ctx.client).await?;
-    if status.state == Some(RequestState::Purging) {
+    if !ends && status.state != Some(RequestState::Held) {
         facts.rolling =
-            rate_limit::observe(ctx, facts.request.spec.target.kind, facts.api_time).await?;
+            rate_limit::observe(&ctx.client, facts.request.spec.target.kind, facts.api_time)
+                .await?;
     }
     Ok(facts)
 }

@@ -14,6 +14,7 @@ use super::{read_policies, scope, sites};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::{During, ObjectVersion, Pages, Result, api_server_time, by_name, lookup};
 use crate::deletion::facts::{AppFacts, Facts, SiteFacts};
+use crate::deletion::ledger::rate_limit;
 use crate::hold::read::parse_workload;
 use crate::hold::workload::{Claim, Disk, HeldKind};
 use crate::kinds::{Backup, DeletionRequest, NamespaceRef, RequestAction, Site, TargetKind, names};
@@ -46,6 +47,8 @@ pub(crate) async fn preview(client: &Client, request: DeletionRequest) -> Result
     }
     let fallback = erases.then(|| names::DEFAULT_POLICY.to_owned());
     facts.policies = read_policies(client, facts.sites.values(), fallback).await?;
+    let kind = facts.request.spec.target.kind;
+    facts.rolling = rate_limit::observe(client, kind, facts.api_time).await?;
     Ok(facts)
 }
 

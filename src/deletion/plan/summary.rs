@@ -32,10 +32,13 @@ pub(crate) fn tenants_and_retention(plan: &Plan) -> String {
         RequestAction::Release => "released from Reprieve once approved".to_owned(),
         RequestAction::Erase => format!("backups erased {window} after the approval"),
     };
-    match head.and_then(|head| head.not_before_time) {
-        Some(date) => format!("{names}, {terms}, not before {date}"),
-        None => format!("{names}, {terms}"),
-    }
+    let mut text = format!("{names}, {terms}");
+    text.extend(head.and_then(|it| it.not_before_time).map(|date| format!(", not before {date}")));
+    text.extend(
+        plan.last_purge_time
+            .map(|it| format!(", the last one not before {it} because of the rolling limit")),
+    );
+    text
 }
 
 /// Describes what a request does: `delete 2 Sites with 2 namespaces, 1 App and 9 objects`.

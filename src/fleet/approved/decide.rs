@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
+use kube::ResourceExt;
+
 use crate::kinds::format::{listed, site_argument};
-use crate::kinds::{Reason, RequestAction, RequestState, Time};
+use crate::kinds::{DeletionRequest, Reason, RequestAction, RequestState, Time};
 use crate::store::history::{RequestRecord, ScheduledRecord};
 
 /// Each App of a Site can have a request.
@@ -74,6 +76,25 @@ pub fn notes(
         );
     }
     notes
+}
+
+pub fn awaiting<'a>(requests: impl Iterator<Item = &'a DeletionRequest>) -> Notes {
+    let mut texts: HashMap<String, Vec<String>> = HashMap::new();
+    for request in requests.filter(|it| !it.spec.draft && it.spec.action() != RequestAction::Erase)
+    {
+        let (name, action) =
+            (request.name_any(), format!("{:?}", request.spec.action()).to_lowercase());
+        for it in request.status.iter().flat_map(|it| &it.plan).flat_map(|it| &it.entities) {
+            let site = it.site.as_ref().map_or(&it.name, |site| &site.name);
+            let text = format!(
+                "DeletionRequest {name} to {action} the {} {} awaits approval",
+                it.kind, it.id
+            );
+            texts.entry(site.clone()).or_default().push(text);
+        }
+    }
+    let note = |all: &[String]| (Reason::AwaitingApprovals, listed(all, MAX_NAMED));
+    texts.into_iter().map(|(site, all)| (site, note(&all))).collect()
 }
 
 /// Returns the command that requests a deletion again. A release may have been of only some namespaces.

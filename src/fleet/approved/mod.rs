@@ -24,6 +24,16 @@ pub async fn list(ctx: &Context) -> Result<Vec<ScheduledRecord>> {
     Ok(live.iter().filter_map(|it| ScheduledRecord::of(it.0.as_ref().ok()?)).collect())
 }
 
+pub const AWAITING: &str = "status.state=AwaitingApproval";
+
+/// Describes the requests that await approval, by the names of their Sites.
+pub async fn awaiting(ctx: &Context) -> Result<Notes> {
+    let api = Api::<DeserializeGuard<DeletionRequest>>::all(ctx.client.clone());
+    let live = api.list(&ListParams::default().fields(AWAITING)).await;
+    let live = live.during("list the DeletionRequests that await approval")?;
+    Ok(decide::awaiting(live.iter().filter_map(|it| it.0.as_ref().ok())))
+}
+
 /// The last answer of the store, which applies while it is unavailable.
 #[derive(Default)]
 pub struct Lost {

@@ -118,12 +118,16 @@ fn policy_admin() -> ClusterRole {
     role
 }
 
-/// Rules for reading events, volumes and their classes, and for checking that the operator is running and the guard exists.
-fn health() -> [PolicyRule; 7] {
+/// Rules for reading events, recent purges, volumes and their classes, and for checking that the operator is running and the guard exists.
+fn health() -> [PolicyRule; 8] {
     let resource_names = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
     [
         PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], &["get"]) },
         rule("admissionregistration.k8s.io", &["validatingadmissionpolicybindings"], READ),
+        PolicyRule {
+            resource_names: Some(vec![names::LEDGER.to_owned()]),
+            ..rule("", &["configmaps"], &["get"])
+        },
         rule("", &["events"], READ),
         rule("", &["persistentvolumes"], READ),
         rule("storage.k8s.io", &["storageclasses"], &["list"]),

@@ -197,27 +197,36 @@ pub(super) fn approvals(mode: Mode) -> GuardPolicy {
     .build()
 }
 
-/// The requester is the user who created the DeletionRequest, and cannot be changed.
+/// The requester is the user who created a DeletionRequest or a Restore, and cannot be changed. A Restore need not
+/// name one, so that no recovery is refused for that.
 pub(super) fn requested_by() -> GuardPolicy {
     Policy {
         name: policy::REQUESTED_BY,
-        matches: &ANNOTATION_WRITES,
+        matches: &[Match {
+            group: names::GROUP,
+            resources: &["deletionrequests", "deletionrequests/*", "restores", "restores/*"],
+            operations: &["CREATE", "UPDATE"],
+        }],
         variables: &[
             ANNOTATIONS_BEFORE,
             ANNOTATIONS_AFTER,
             WAS_DRAFT,
             CANCELS,
+            (
+                "isAnonymous",
+                "request.resource.resource == 'restores' && !('$ANNOTATION_REQUESTED_BY' in variables.after)",
+            ),
         ],
         checks: &[
             Check {
-                what: "A new DeletionRequest whose `reprieve.dev/requested-by` names another user",
+                what: "A new DeletionRequest or Restore whose `reprieve.dev/requested-by` names another user",
                 who: "nobody",
-                allow: "request.operation != 'CREATE'
+                allow: "request.operation != 'CREATE' || variables.isAnonymous
                     || variables.after[?'$ANNOTATION_REQUESTED_BY'].orValue('')
                         == request.userInfo.username",
                 message: "the annotation reprieve.dev/requested-by must name the user who creates the \
-                     DeletionRequest",
-                explain: "'the annotation $ANNOTATION_REQUESTED_BY of a new DeletionRequest must be ' \
+                     object",
+                explain: "'the annotation $ANNOTATION_REQUESTED_BY of a new ' + request.kind.kind + ' must be ' \
                      + request.userInfo.username + ', your user name. Set it to this value, or \
                      omit it on Kubernetes 1.36 and later, where it is set automatically. To \
                      check your identity: kubectl auth whoami'",
@@ -226,13 +235,13 @@ pub(super) fn requested_by() -> GuardPolicy {
                 what: "Changing the annotation `reprieve.dev/requested-by` (a mutating policy \
                      restores it if it is removed)",
                 who: "nobody",
-                allow: "request.operation == 'CREATE'
+                allow: "request.operation == 'CREATE' || variables.isAnonymous
                     || variables.before[?'$ANNOTATION_REQUESTED_BY']
                         == variables.after[?'$ANNOTATION_REQUESTED_BY']",
-                message: "the requester of a deletion cannot be changed",
-                explain: "'the annotation $ANNOTATION_REQUESTED_BY of DeletionRequest ' + request.name \
+                message: "the requester cannot be changed",
+                explain: "'the annotation $ANNOTATION_REQUESTED_BY of ' + request.kind.kind + ' ' + request.name \
                      + ' cannot be changed or removed. To change the requester, ask that user to \
-                     create a new DeletionRequest: kubectl reprieve request --help'",
+                     create a new one: kubectl reprieve --help'",
             },
             Check {
                 what: "Setting the annotation `reprieve.dev/cancelled-by`",
@@ -320,7 +329,7 @@ pub(super) fn set_requested_by() -> GuardPolicy {
         name: policy::SET_REQUESTED_BY,
         matches: &[Match {
             group: names::GROUP,
-            resources: &["deletionrequests"],
+            resources: &["deletionrequests", "restores"],
             operations: &["CREATE", "UPDATE"],
         }],
         variables: &[

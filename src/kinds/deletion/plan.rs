@@ -44,6 +44,10 @@ pub struct Plan {
     /// `quorum.expiresAfterSeconds` of this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub planned_time: Option<Time>,
+    /// The earliest time at which the last entity can be purged or erased. Set only if `blastRadius.rolling` delays
+    /// it beyond the retention window. A later approval and other requests delay it further. Not in the digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_purge_time: Option<Time>,
     /// The limits and the policy that applied when the plan was computed. Included in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<PlanHead>,

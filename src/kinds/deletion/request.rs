@@ -30,6 +30,12 @@ use crate::kinds::{ConditionType, Conditions, Reason, nullable};
          digest of that plan. Before Kubernetes 1.36, set the annotation reprieve.dev/requested-by \
          to your user name, or use `kubectl reprieve request`.",
     printcolumn(
+        name = "Action",
+        type_ = "string",
+        json_path = ".status.overview.action",
+        description = "Delete, Release or Erase"
+    ),
+    printcolumn(
         name = "Kind",
         type_ = "string",
         json_path = ".spec.target.kind",
@@ -40,6 +46,12 @@ use crate::kinds::{ConditionType, Conditions, Reason, nullable};
         type_ = "string",
         json_path = ".status.state",
         description = "Planning, AwaitingApproval, Approved, Held, Purging, Completed, Refused, Expired or Cancelled"
+    ),
+    printcolumn(
+        name = "Approvals",
+        type_ = "string",
+        json_path = ".status.overview.approvals",
+        description = "Valid and required approvals"
     ),
     printcolumn(
         name = "Entities",
@@ -54,10 +66,10 @@ use crate::kinds::{ConditionType, Conditions, Reason, nullable};
         description = "Number of purged entities"
     ),
     printcolumn(
-        name = "Held-Until",
+        name = "Deadline",
         type_ = "string",
-        json_path = ".status.retention.endTime",
-        description = "End of the retention window"
+        json_path = ".status.overview.deadlineTime",
+        description = "When the request expires, or when its hold or its purge starts"
     ),
     printcolumn(
         name = "Message",
@@ -265,6 +277,9 @@ pub struct DeletionRequestStatus {
     /// A human-readable message that says what the request is waiting for, or how it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// The values that `kubectl get` shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overview: Option<RequestOverview>,
     /// One condition for each gate, in gate order, followed by `Succeeded`.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -304,6 +319,21 @@ pub struct DeletionRequestStatus {
     /// an erasure record for each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased: Vec<Erased>,
+}
+
+/// A summary of a DeletionRequest for display.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RequestOverview {
+    /// `spec.action`, or its default.
+    pub action: RequestAction,
+    /// The valid and the required approvals. Example: `1/3`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approvals: Option<String>,
+    /// The next time at which the request changes by itself: it expires without its quorum, its hold starts, or
+    /// its retention window ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_time: Option<Time>,
 }
 
 /// A one-word summary of the state of a DeletionRequest.

@@ -91,6 +91,12 @@ use crate::kinds::time::Time;
         description = "Whether every Site is verified"
     ),
     printcolumn(
+        name = "By",
+        type_ = "string",
+        json_path = ".metadata.annotations.reprieve\\.dev/requested-by",
+        description = "The user who created the Restore"
+    ),
+    printcolumn(
         name = "Message",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Succeeded\")].message",

@@ -14,7 +14,8 @@ use crate::kinds::{Condition, ConditionStatus, FleetHealth, Reason};
 const MAX_LISTED: usize = 10;
 
 /// Work in progress, a choice of the user, or a state that `status` shows in another place.
-const EXPECTED: [Reason; 13] = [
+const EXPECTED: [Reason; 14] = [
+    Reason::AwaitingApprovals,
     Reason::TenantDown,
     Reason::TenantAsleep,
     Reason::Progressing,

@@ -55,6 +55,8 @@ pub fn terms(request: &DeletionRequest) -> String {
         }
     }
     lines.extend(head.not_before_time.map(|date| ("Not before", date.to_string())));
+    let delay = |time| format!("not before {time}, because of the policy's blastRadius.rolling");
+    lines.extend(plan.last_purge_time.map(|time| ("Last purge", delay(time))));
     let limit = head.policy.blast_radius.max_entities;
     if head.max_entities > limit {
         let raised = format!("{} (the policy's default is {limit})", head.max_entities);

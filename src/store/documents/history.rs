@@ -118,6 +118,8 @@ pub struct RestoreRecord {
     pub uid: String,
     /// The IDs of the Sites or Apps, or only [`ALL_IDS`].
     pub ids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requester: Option<String>,
     pub request_time: Option<Time>,
     pub end_time: Option<Time>,
     /// The reason and the message of the condition `Succeeded`.
@@ -143,6 +145,7 @@ impl RestoreRecord {
             name: restore.name_any(),
             uid: restore.uid().unwrap_or_default(),
             ids: named.or(one.map(|id| vec![id])).unwrap_or(resolved),
+            requester: restore.annotations().get(names::ANNOTATION_REQUESTED_BY).cloned(),
             request_time: restore.metadata.creation_timestamp.as_ref().map(Time::from),
             end_time: status.and_then(|status| status.completion_time),
             outcome: result.map(|it| it.reason.clone()).unwrap_or_default(),

@@ -77,11 +77,28 @@ async fn a_request_is_checked_corrected_and_does_nothing_in_a_new_cluster() {
     office.run("bob", "reject a --reason=no", 0, &[]);
     office.admin.wait_for_state("a", "Refused");
     office.alice.apply(&manifest("a", "site-1", "")).expect_error(&["immutable"]);
-    office.approve("b");
+    office.bob.approve("b", "bob").expect_ok();
+    eventually("the columns", || {
+        let table = office.admin.kubectl("get dreq b");
+        let row = Vec::from_iter(table.expect_ok().lines().last().unwrap().split_whitespace());
+        row[1..5] == ["Delete", "Site", "AwaitingApproval", "1/2"] && row[6].ends_with('Z')
+    });
+    let names_it =
+        |it: &Value| condition(it, "DeletionScheduled").contains("DeletionRequest b to delete");
+    office.admin.wait_until("site acme", "the request", names_it);
+    office
+        .admin
+        .wait_until("site bolt", "no request", |it| condition(it, "DeletionScheduled") == "absent");
+    office.carol.approve("b", "carol").expect_ok();
     office.admin.wait_for_state("b", "Completed");
     office.check(&(corrected.clone() + &valid), 0, &["a is unchanged", "Completed"]);
     office.check(&manifest("e", "site-1", "action: Erase"), 0, &["BACKUPS TO ERASE"]);
     office.check(&manifest("e", "site-2", "action: Erase"), 3, &["which exists"]);
+    office.run("oncall", "restore request b --yes", 0, &[]);
+    assert!(office.admin.kubectl("get restores").expect_ok().contains(" oncall "));
+    office.run("auditor", "history site-1 -o csv", 0, &["oncall"]);
+    let forged = "annotate restores --all --overwrite reprieve.dev/requested-by=alice";
+    office.admin.kubectl(forged).expect_denied(&["cannot be changed"]);
     eventually("both ends of a, and that of b", || office.stored("ledger/requests").len() == 3);
     // The record of a name follows that of the request.
     std::thread::sleep(std::time::Duration::from_secs(2));
