@@ -16,6 +16,10 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
+    - description: Delete, Release or Erase
+      jsonPath: .status.overview.action
+      name: Action
+      type: string
     - description: Declared kind of the IDs
       jsonPath: .spec.target.kind
       name: Kind
@@ -26,6 +30,10 @@ spec:
       jsonPath: .status.state
       name: State
       type: string
+    - description: Valid and required approvals
+      jsonPath: .status.overview.approvals
+      name: Approvals
+      type: string
     - description: Number of entities in the plan
       jsonPath: .status.plan.totals.entities
       name: Entities
@@ -34,9 +42,9 @@ spec:
       jsonPath: .status.progress.purged
       name: Purged
       type: integer
-    - description: End of the retention window
-      jsonPath: .status.retention.endTime
-      name: Held-Until
+    - description: When the request expires, or when its hold or its purge starts
+      jsonPath: .status.overview.deadlineTime
+      name: Deadline
       type: string
     - description: What the request is waiting for, or how it ended
       jsonPath: .status.message
@@ -354,6 +362,31 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              overview:
+                description: The values that `kubectl get` shows.
+                nullable: true
+                properties:
+                  action:
+                    description: "`spec.action`, or its default."
+                    enum:
+                    - Delete
+                    - Release
+                    - Erase
+                    type: string
+                  approvals:
+                    description: "The valid and the required approvals. Example: `1/3`."
+                    nullable: true
+                    type: string
+                  deadlineTime:
+                    description: |-
+                      The next time at which the request changes by itself: it expires without its quorum, its hold starts, or
+                      its retention window ends.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - action
+                type: object
               plan:
                 description: The exact scope of the deletion.
                 nullable: true
@@ -1612,6 +1645,13 @@ spec:
                     - requestUid
                     - retentionSeconds
                     type: object
+                  lastPurgeTime:
+                    description: |-
+                      The earliest time at which the last entity can be purged or erased. Set only if `blastRadius.rolling` delays
+                      it beyond the retention window. A later approval and other requests delay it further. Not in the digest.
+                    format: date-time
+                    nullable: true
+                    type: string
                   plannedTime:
                     description: |-
                       When the plan was computed. The request expires unless it is approved within

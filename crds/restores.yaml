@@ -45,6 +45,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Succeeded")].status
       name: Succeeded
       type: string
+    - description: The user who created the Restore
+      jsonPath: .metadata.annotations.reprieve\.dev/requested-by
+      name: By
+      type: string
     - description: Message of the Succeeded condition
       jsonPath: .status.conditions[?(@.type=="Succeeded")].message
       name: Message

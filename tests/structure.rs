@@ -47,6 +47,7 @@ const PURE: &[&str] = &[
     "adoption/candidate",
     "adoption/contacts",
     "adoption/plan",
+    "adoption/shadow",
     "alerts/matchers",
     "backup/claim",
     "backup/data/plan",

@@ -25,21 +25,23 @@ spec:
       resources:
       - deletionrequests
       - deletionrequests/*
+      - restores
+      - restores/*
       scope: "*"
   validations:
   - expression: >-
-      request.operation != 'CREATE' ||
+      request.operation != 'CREATE' || variables.isAnonymous ||
       variables.after[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username
     message: >-
       the annotation reprieve.dev/requested-by must name the user who creates the
-      DeletionRequest
-    messageExpression: "'the annotation reprieve.dev/requested-by of a new DeletionRequest must be ' + request.userInfo.username + ', your user name. Set it to this value, or omit it on Kubernetes 1.36 and later, where it is set automatically. To check your identity: kubectl auth whoami'"
+      object
+    messageExpression: "'the annotation reprieve.dev/requested-by of a new ' + request.kind.kind + ' must be ' + request.userInfo.username + ', your user name. Set it to this value, or omit it on Kubernetes 1.36 and later, where it is set automatically. To check your identity: kubectl auth whoami'"
     reason: Forbidden
   - expression: >-
-      request.operation == 'CREATE' || variables.before[?'reprieve.dev/requested-by']
-      == variables.after[?'reprieve.dev/requested-by']
-    message: the requester of a deletion cannot be changed
-    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl reprieve request --help'"
+      request.operation == 'CREATE' || variables.isAnonymous ||
+      variables.before[?'reprieve.dev/requested-by'] == variables.after[?'reprieve.dev/requested-by']
+    message: the requester cannot be changed
+    messageExpression: "'the annotation reprieve.dev/requested-by of ' + request.kind.kind + ' ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new one: kubectl reprieve --help'"
     reason: Forbidden
   - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
     message: >-
@@ -69,6 +71,10 @@ spec:
       oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
       dyn(object).?spec.?cancel.orValue(null) == true
     name: cancels
+  - expression: >-
+      request.resource.resource == 'restores' && !('reprieve.dev/requested-by' in
+      variables.after)
+    name: isAnonymous
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

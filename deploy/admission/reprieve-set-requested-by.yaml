@@ -24,6 +24,7 @@ spec:
       - UPDATE
       resources:
       - deletionrequests
+      - restores
       scope: "*"
   mutations:
   - jsonPatch:

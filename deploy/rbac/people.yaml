@@ -37,6 +37,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -125,6 +133,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -209,6 +225,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:
@@ -324,6 +348,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -411,6 +443,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:
@@ -529,6 +569,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -643,6 +691,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:

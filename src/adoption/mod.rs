@@ -9,3 +9,4 @@ pub mod contacts;
 pub mod decide;
 pub mod observe;
 pub mod plan;
+pub mod shadow;

@@ -19,15 +19,14 @@ const PAGE: u32 = 500;
 /// Up to this many namespaces are listed one by one, instead of the whole cluster.
 const FEW_NAMESPACES: usize = 20;
 
-/// Returns the rules in their order. The policy `default` comes first, so that a new and weaker
-/// policy cannot take its namespaces.
+/// Returns the rules in their order.
 pub fn rules(fleet: &Fleet) -> Vec<Rules> {
     let mut all = vec![];
     for (policy, spec) in fleet.rows().policies.iter() {
         let rules = spec.iter().flat_map(|spec| &spec.adoption);
         all.extend(rules.map(|rule| Rules { rule: rule.clone(), policy: policy.clone() }));
     }
-    all.sort_by_key(|it| (it.policy != names::DEFAULT_POLICY, it.policy.clone()));
+    super::shadow::sort(&mut all);
     all
 }
 

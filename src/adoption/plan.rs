@@ -20,6 +20,18 @@ pub struct Rules {
     pub policy: String,
 }
 
+impl Rules {
+    pub fn of(policy: &crate::kinds::DeletionPolicy) -> Vec<Self> {
+        let name = policy.metadata.name.clone().unwrap_or_default();
+        policy
+            .spec
+            .adoption
+            .iter()
+            .map(|it| Self { rule: it.clone(), policy: name.clone() })
+            .collect()
+    }
+}
+
 /// Existing cluster state that can conflict with a new Site.
 #[derive(Clone, Debug, Default)]
 pub struct Known {

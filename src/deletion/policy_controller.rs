@@ -11,6 +11,8 @@ use kube::runtime::watcher;
 use kube::{Resource, ResourceExt};
 
 use super::gates::alerts::Matchers;
+use crate::adoption::plan::Rules;
+use crate::adoption::shadow;
 use crate::cluster::{Context, During, Error, Result, Shutdown, drive, write_status};
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DeletionPolicy, DeletionPolicySpec,
@@ -90,6 +92,14 @@ fn status(policy: &DeletionPolicy, now: Time) -> DeletionPolicyStatus {
             (ConditionStatus::True, Reason::Ready, "the policy is active".to_owned())
         }
     };
+    let rules = Rules::of(policy);
+    let (holds, reason, message) = match (0..rules.len()).find_map(|it| shadow::problem(&rules, it))
+    {
+        Some(why) if holds == ConditionStatus::True => {
+            (ConditionStatus::False, Reason::RuleShadowed, why)
+        }
+        _ => (holds, reason, message),
+    };
     let is_ignored = (policy.spec.breaker != Default::default() || !policy.spec.protect_crds)
         && policy.name_any() != crate::kinds::names::DEFAULT_POLICY;
     let message = message
@@ -114,6 +124,12 @@ mod tests {
         for (spec, holds, reason, keyword) in [
             (json!({ "environment": "Production" }), true, "NotConfigured", "spec.alerts"),
             (json!({ "environment": "Development" }), true, "Ready", "active"),
+            (
+                json!({ "environment": "Development", "adoption": [{"selector": "a"}, {"selector": "a,!b"}] }),
+                false,
+                "RuleShadowed",
+                "/spec/adoption/0",
+            ),
             (
                 json!({ "environment": "Production", "alerts": alerts("a=~\"b|c\"") }),
                 true,

@@ -82,7 +82,7 @@ conditions! {
         Reconciled: ReconcileFailed;
     }
     "DeletionPolicy" {
-        Ready: Ready NotConfigured InvalidMatcher;
+        Ready: Ready NotConfigured InvalidMatcher RuleShadowed;
         Tripped: Armed BreakerPaused TooManySitesHit Frozen;
         FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;
         Reconciled: ReconcileFailed;

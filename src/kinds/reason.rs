@@ -250,6 +250,8 @@ reasons! {
         "Cancel the other DeletionRequest or wait until it ends. Then change this request, for example its \
          `spec.reason`, so that it starts anew."
     ),
+    /// An adoption rule can never apply, because an earlier one matches all its namespaces.
+    RuleShadowed: Some("Remove the earlier rule, or put the narrower one first. The rest of the policy is active."),
     /// The entities have different DeletionPolicies.
     SeveralPolicies: Some("Create a separate request for each policy."),
     /// The plan is too large for the status of a request.

@@ -1108,21 +1108,23 @@ spec:
       resources:
       - deletionrequests
       - deletionrequests/*
+      - restores
+      - restores/*
       scope: "*"
   validations:
   - expression: >-
-      request.operation != 'CREATE' ||
+      request.operation != 'CREATE' || variables.isAnonymous ||
       variables.after[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username
     message: >-
       the annotation reprieve.dev/requested-by must name the user who creates the
-      DeletionRequest
-    messageExpression: "'the annotation reprieve.dev/requested-by of a new DeletionRequest must be ' + request.userInfo.username + ', your user name. Set it to this value, or omit it on Kubernetes 1.36 and later, where it is set automatically. To check your identity: kubectl auth whoami'"
+      object
+    messageExpression: "'the annotation reprieve.dev/requested-by of a new ' + request.kind.kind + ' must be ' + request.userInfo.username + ', your user name. Set it to this value, or omit it on Kubernetes 1.36 and later, where it is set automatically. To check your identity: kubectl auth whoami'"
     reason: Forbidden
   - expression: >-
-      request.operation == 'CREATE' || variables.before[?'reprieve.dev/requested-by']
-      == variables.after[?'reprieve.dev/requested-by']
-    message: the requester of a deletion cannot be changed
-    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl reprieve request --help'"
+      request.operation == 'CREATE' || variables.isAnonymous ||
+      variables.before[?'reprieve.dev/requested-by'] == variables.after[?'reprieve.dev/requested-by']
+    message: the requester cannot be changed
+    messageExpression: "'the annotation reprieve.dev/requested-by of ' + request.kind.kind + ' ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new one: kubectl reprieve --help'"
     reason: Forbidden
   - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
     message: >-
@@ -1152,6 +1154,10 @@ spec:
       oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
       dyn(object).?spec.?cancel.orValue(null) == true
     name: cancels
+  - expression: >-
+      request.resource.resource == 'restores' && !('reprieve.dev/requested-by' in
+      variables.after)
+    name: isAnonymous
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -1485,8 +1491,18 @@ spec:
       - "*"
       operations:
       - UPDATE
+      - DELETE
       resources:
       - sites
+      scope: "*"
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - namespaces
       scope: "*"
     - apiGroups:
       - reprieve.dev
@@ -1520,13 +1536,27 @@ spec:
     message: everyone who can read Apps can read the Secrets in their manifests
     messageExpression: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read Apps can read. Create the Secret separately: kubectl create secret --help'"
     reason: Forbidden
+  - expression: >-
+      request.operation != 'DELETE' || variables.isOperator ||
+      !('meta.helm.sh/release-name' in variables.annotations) || variables.site == ''
+    message: the Helm release has a protected tenant
+    messageExpression: "'Reprieve protects Site ' + variables.site + '. If helm uninstall fails, it has still deleted the other objects. To get them and the release back, run: kubectl reprieve undo --since=1h --site=site/' + variables.site + ' && helm get metadata ' + variables.release + ' | sed -n s/^REVISION://p | xargs helm rollback ' + variables.release"
+    reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
   - expression: "oldObject == null ? dyn({}) : dyn(oldObject.spec)"
     name: before
-  - expression: dyn(object.spec)
+  - expression: "object == null ? dyn({}) : dyn(object.spec)"
     name: after
+  - expression: oldObject.metadata.?annotations.orValue({})
+    name: annotations
+  - expression: >-
+      variables.annotations['meta.helm.sh/release-name'] + ' -n ' +
+      variables.annotations[?'meta.helm.sh/release-namespace'].orValue('default')
+    name: release
+  - expression: "request.kind.kind == 'Site' && has(oldObject.metadata.finalizers) ? oldObject.metadata.name : oldObject.metadata.?labels[?'reprieve.dev/site'].orValue('')"
+    name: site
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -1974,7 +2004,7 @@ spec:
       size(variables.holds) == 0 || variables.isTemporary || variables.isOwned || variables.isToken
       || has(namespaceObject.metadata.deletionTimestamp)
     message: a DeletionRequest holds the Site
-    messageExpression: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes them, so remove their files from Git after it. For its date: kubectl get ' + variables.holds[0][0].lowerAscii()"
+    messageExpression: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes them, so keep their files in Git until then, also if you cancel. For its date: kubectl get ' + variables.holds[0][0].lowerAscii()"
     reason: Forbidden
   variables:
   - expression: request.resource.group + '/' + request.resource.resource

@@ -184,6 +184,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -272,6 +280,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -356,6 +372,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:
@@ -471,6 +495,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -558,6 +590,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:
@@ -676,6 +716,14 @@ rules:
   - watch
 - apiGroups:
   - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
+  - ""
   resources:
   - events
   verbs:
@@ -790,6 +838,14 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-purges
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:

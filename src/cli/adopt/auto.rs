@@ -14,12 +14,12 @@ use serde_json::json;
 use super::manual::{create, refusals, table, warn_about_contacts, without_sources};
 use crate::adoption::act::MANAGER;
 use crate::adoption::decide::{Step, decide};
-use crate::adoption::observe;
 use crate::adoption::plan::{Candidate, Known, Plan, Rules, missing_owner, plan};
+use crate::adoption::{observe, shadow};
 use crate::cli::permissions::require;
 use crate::cli::terminal::confirm;
 use crate::cli::text::printable;
-use crate::cluster::{During, is_conflict};
+use crate::cluster::{During, is_conflict, list_where};
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{AdoptionRule, DeletionPolicy, Reason, names};
 use crate::store::former_sites::FormerSites;
@@ -36,6 +36,7 @@ pub async fn adopt(
     mut known: Known,
     server: Option<String>,
 ) -> Result<ExitCode> {
+    let in_force = with_rule(client, rules).await?;
     let selector = quoted(&rules.rule.selector, 200);
     if candidates.is_empty() {
         eprintln!("warning: no namespace matches the selector {selector} yet");
@@ -63,13 +64,33 @@ pub async fn adopt(
     } else {
         create(client, &left_over).await?;
         save_rule(client, rules).await?;
-        println!(
-            "DeletionPolicy {} now adopts the namespaces that match {selector}.",
-            rules.policy
-        );
+        for Rules { rule, policy } in &in_force {
+            println!(
+                "DeletionPolicy {policy} now adopts the namespaces that match {}.",
+                quoted(&rule.selector, 200)
+            );
+        }
         is_complete &= follow(client, rules, expected).await?;
     }
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the rules that apply once this one is saved. Fails if an earlier one shadows it.
+async fn with_rule(client: &Client, new: &Rules) -> Result<Vec<Rules>> {
+    let api = Api::<DeletionPolicy>::all(client.clone());
+    let policies = list_where(&api, "list the DeletionPolicies", |_| true).await;
+    let mut all: Vec<_> = policies.map_err(without_sources)?.iter().flat_map(Rules::of).collect();
+
+    let is_new = |it: &Rules| it.policy == new.policy && it.rule.selector == new.rule.selector;
+    if !all.iter().any(is_new) {
+        all.push(new.clone());
+    }
+    shadow::sort(&mut all);
+
+    match all.iter().position(is_new).and_then(|index| shadow::problem(&all, index)) {
+        Some(why) => bail!("{why}"),
+        None => Ok(all),
+    }
 }
 
 /// Adds the steps to the plan that is shown. Returns the namespaces that the operator should adopt.

@@ -9,13 +9,25 @@ pub(super) fn advice() -> GuardPolicy {
     Policy {
         name: policy::ADVICE,
         matches: &[
-            Match { group: names::GROUP, resources: &["sites"], operations: &["UPDATE"] },
+            Match { group: names::GROUP, resources: &["sites"], operations: &["UPDATE", "DELETE"] },
+            Match { group: "", resources: &["namespaces"], operations: &["DELETE"] },
             Match { group: names::GROUP, resources: &["apps", "deletionpolicies"], operations: &["CREATE", "UPDATE"] },
         ],
         variables: &[
             IS_OPERATOR,
             ("before", "oldObject == null ? dyn({}) : dyn(oldObject.spec)"),
-            ("after", "dyn(object.spec)"),
+            ("after", "object == null ? dyn({}) : dyn(object.spec)"),
+            ("annotations", "oldObject.metadata.?annotations.orValue({})"),
+            (
+                "release",
+                "variables.annotations['meta.helm.sh/release-name'] + ' -n '
+                    + variables.annotations[?'meta.helm.sh/release-namespace'].orValue('default')",
+            ),
+            (
+                "site",
+                "request.kind.kind == 'Site' && has(oldObject.metadata.finalizers) ? oldObject.metadata.name
+                    : oldObject.metadata.?labels[?'$LABEL_SITE'].orValue('')",
+            ),
         ],
         checks: &[
             Check {
@@ -48,6 +60,18 @@ pub(super) fn advice() -> GuardPolicy {
                 message: "everyone who can read Apps can read the Secrets in their manifests",
                 explain: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read \
                      Apps can read. Create the Secret separately: kubectl create secret --help'",
+            },
+            // Helm prints warnings, but not why a deletion was denied.
+            Check {
+                what: "DELETE of a Site or a site namespace that belongs to a Helm release",
+                who: "as the other rules say, with a warning",
+                allow: "request.operation != 'DELETE' || variables.isOperator
+                    || !('meta.helm.sh/release-name' in variables.annotations) || variables.site == ''",
+                message: "the Helm release has a protected tenant",
+                explain: "'Reprieve protects Site ' + variables.site + '. If helm uninstall fails, it has still \
+                     deleted the other objects. To get them and the release back, run: kubectl reprieve undo \
+                     --since=1h --site=site/' + variables.site + ' && helm get metadata ' + variables.release + \
+                     ' | sed -n s/^REVISION://p | xargs helm rollback ' + variables.release",
             },
         ],
     }

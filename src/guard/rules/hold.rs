@@ -43,7 +43,7 @@ pub(super) fn hold() -> GuardPolicy {
             message: "a DeletionRequest holds the Site",
             explain: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + \
                 ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes \
-                them, so remove their files from Git after it. For its date: kubectl get ' + \
+                them, so keep their files in Git until then, also if you cancel. For its date: kubectl get ' + \
                 variables.holds[0][0].lowerAscii()",
         }],
     }

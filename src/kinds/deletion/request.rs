@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::plan::{Plan, RequestAction, TargetKind};
-use crate::kinds::condition::Condition;
+use crate::kinds::condition::{Condition, ConditionType, Conditions};
+use crate::kinds::nullable;
+use crate::kinds::reason::Reason;
 use crate::kinds::time::Time;
-use crate::kinds::{ConditionType, Conditions, Reason, nullable};
 
 /// The targets, reason and limits of a deletion. Creating a DeletionRequest starts a dry run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -176,6 +177,11 @@ impl DeletionRequestSpec {
     /// Returns `action` or its default.
     pub fn action(&self) -> RequestAction {
         self.action.unwrap_or_default()
+    }
+
+    /// Returns the spec without the fields that can change, to compare requests.
+    pub fn fixed(&self) -> Self {
+        Self { action: Some(self.action()), cancel: false, draft: false, ..self.clone() }
     }
 
     /// Whether the action is `Delete`.

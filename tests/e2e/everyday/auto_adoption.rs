@@ -46,6 +46,14 @@ async fn a_rule_adopts_new_tenants_but_no_released_namespace_or_used_id() {
     assert!(office.admin.get("dpol default")["spec"]["adoption"].is_null());
     office.run("platform", &format!("{ADOPT} --yes"), 0, &["namespace/acme-web adopted"]);
 
+    let narrower = "adopt -l tenant,!preview --auto --yes";
+    let refusal = office.run("platform", narrower, 1, &["can never apply"]);
+    let removal = refusal.split_once(": kubectl ").expect("a command").1.trim().replace('\'', "");
+    office.user("platform").kubectl(&removal).expect_ok();
+    office.run("platform", narrower, 0, &["now adopts"]);
+    office.kubectl(&removal.replace("tenant", "tenant,!preview"));
+    office.run("platform", &format!("{ADOPT} --yes"), 0, &[]);
+
     let later = [("acme-jobs", "acme"), ("globex", "globex"), ("initech", "initech")];
     later.iter().for_each(|(namespace, tenant)| office.add_namespace(namespace, tenant));
     later.iter().for_each(|(namespace, tenant)| office.wait_for_adoption(namespace, tenant));

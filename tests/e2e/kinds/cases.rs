@@ -441,7 +441,7 @@ pub fn rules() -> Vec<Case> {
         Case {
             kind: "DeletionRequest",
             path: "",
-            keywords: &["cancel"],
+            keywords: &["cannot be undone"],
             update: true,
             good: json!({"/metadata/name": "cancelled", "/metadata/labels": {"a": "b"}, "/spec/cancel": true}),
             bad: json!({"/metadata/name": "cancelled", "/spec/cancel": false}),

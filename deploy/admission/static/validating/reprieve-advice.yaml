@@ -21,8 +21,18 @@ spec:
       - "*"
       operations:
       - UPDATE
+      - DELETE
       resources:
       - sites
+      scope: "*"
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - namespaces
       scope: "*"
     - apiGroups:
       - reprieve.dev
@@ -56,13 +66,27 @@ spec:
     message: everyone who can read Apps can read the Secrets in their manifests
     messageExpression: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read Apps can read. Create the Secret separately: kubectl create secret --help'"
     reason: Forbidden
+  - expression: >-
+      request.operation != 'DELETE' || variables.isOperator ||
+      !('meta.helm.sh/release-name' in variables.annotations) || variables.site == ''
+    message: the Helm release has a protected tenant
+    messageExpression: "'Reprieve protects Site ' + variables.site + '. If helm uninstall fails, it has still deleted the other objects. To get them and the release back, run: kubectl reprieve undo --since=1h --site=site/' + variables.site + ' && helm get metadata ' + variables.release + ' | sed -n s/^REVISION://p | xargs helm rollback ' + variables.release"
+    reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
   - expression: "oldObject == null ? dyn({}) : dyn(oldObject.spec)"
     name: before
-  - expression: dyn(object.spec)
+  - expression: "object == null ? dyn({}) : dyn(object.spec)"
     name: after
+  - expression: oldObject.metadata.?annotations.orValue({})
+    name: annotations
+  - expression: >-
+      variables.annotations['meta.helm.sh/release-name'] + ' -n ' +
+      variables.annotations[?'meta.helm.sh/release-namespace'].orValue('default')
+    name: release
+  - expression: "request.kind.kind == 'Site' && has(oldObject.metadata.finalizers) ? oldObject.metadata.name : oldObject.metadata.?labels[?'reprieve.dev/site'].orValue('')"
+    name: site
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

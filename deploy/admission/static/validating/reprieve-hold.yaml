@@ -32,7 +32,7 @@ spec:
       size(variables.holds) == 0 || variables.isTemporary || variables.isOwned || variables.isToken
       || has(namespaceObject.metadata.deletionTimestamp)
     message: a DeletionRequest holds the Site
-    messageExpression: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes them, so remove their files from Git after it. For its date: kubectl get ' + variables.holds[0][0].lowerAscii()"
+    messageExpression: "variables.holds[0][0] + ' holds the Site of namespace ' + request.namespace + ', and keeps its objects so that a cancellation returns the whole tenant. The purge deletes them, so keep their files in Git until then, also if you cancel. For its date: kubectl get ' + variables.holds[0][0].lowerAscii()"
     reason: Forbidden
   variables:
   - expression: request.resource.group + '/' + request.resource.resource
