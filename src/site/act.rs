@@ -24,7 +24,8 @@ use crate::kinds::{Site, names};
 pub async fn act(ctx: &Context, facts: &mut Facts, effects: &[Effect]) -> Result<()> {
     for effect in effects {
         match effect {
-            Effect::AddFinalizer => add_finalizer(ctx, facts).await?,
+            Effect::AddFinalizer => write_finalizer(ctx, facts, true).await?,
+            Effect::RemoveFinalizer => write_finalizer(ctx, facts, false).await?,
             Effect::CreateNamespace(name) => create_namespace(ctx, facts, name).await?,
             Effect::AdoptNamespace(name) => adopt_namespace(ctx, facts, name).await?,
             Effect::CreateAccount(namespace) => create_account(ctx, facts, namespace).await?,
@@ -45,9 +46,9 @@ fn facts_of<'a>(facts: &'a mut Facts, name: &str) -> Option<&'a mut NamespaceFac
     facts.namespaces.iter_mut().find(|n| n.name == name)
 }
 
-async fn add_finalizer(ctx: &Context, facts: &mut Facts) -> Result<()> {
+async fn write_finalizer(ctx: &Context, facts: &mut Facts, is_wanted: bool) -> Result<()> {
     let api: Api<Site> = Api::all(ctx.client.clone());
-    if let Some(live) = set_finalizer(&api, &facts.site, true).await? {
+    if let Some(live) = set_finalizer(&api, &facts.site, is_wanted).await? {
         facts.site = live;
     }
     Ok(())

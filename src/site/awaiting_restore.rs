@@ -54,7 +54,11 @@ pub fn has_start_empty_annotation(site: &Site) -> bool {
 impl StoreLookup {
     /// Whether a sync may have recreated a purged Site. Such a Site gets no finalizer, so the guard allows its deletion.
     pub fn may_be_leftover(&self) -> bool {
-        matches!(self, Self::Ended { request: Some(_) } | Self::Unavailable(_))
+        self.is_leftover() || matches!(self, Self::Unavailable(_))
+    }
+
+    pub fn is_leftover(&self) -> bool {
+        matches!(self, Self::Ended { request: Some(_) })
     }
 
     pub fn wait_reason(&self, site: &Site) -> Option<(Reason, String)> {

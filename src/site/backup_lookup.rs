@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use super::awaiting_restore::is_new;
 use super::facts::{Facts, StoreLookup};
 use super::history;
-use crate::kinds::Site;
+use crate::kinds::{ConditionType, Conditions as _, Reason, Site};
 use crate::store::{CatalogueEntry, Store, StoreError};
 
 /// Timeout of one lookup. A waiting Site occupies a reconcile slot.
@@ -68,6 +68,20 @@ impl BackupLookup {
         }
     }
 
+    /// A Site that waits beside the backups of a purge does not become a new tenant when they expire.
+    async fn after_expiry(&self, site: &Site) -> Result<StoreLookup, StoreError> {
+        let ready = site.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Ready));
+        if ready.is_none_or(|it| it.reason != Reason::AwaitingRestore.as_str()) {
+            return Ok(StoreLookup::NoBackups);
+        }
+
+        let lineage = self.store.lineage(&site.spec.id, Some(site)).await?;
+        let last = lineage.purges.iter().max_by_key(|it| it.time).filter(|it| !it.details.released);
+        Ok(last.map_or(StoreLookup::NoBackups, |it| StoreLookup::Ended {
+            request: Some(it.request.clone()),
+        }))
+    }
+
     async fn query(&self, site: &Site, lost: bool) -> Result<StoreLookup, StoreError> {
         let id = &site.spec.id;
         let mut catalogue = self.store.site_catalogue(id).await?;
@@ -78,7 +92,8 @@ impl BackupLookup {
         let Some(newest) = catalogue.newest(matters).await? else {
             return Ok(match catalogue.refused().first() {
                 Some(error) => StoreLookup::Unreadable(error.to_string()),
-                None => StoreLookup::NoBackups,
+                None if lost => StoreLookup::NoBackups,
+                None => self.after_expiry(site).await?,
             });
         };
 

@@ -82,6 +82,10 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     if problems.is_empty()
         && let Some((reason, message)) = facts.store_lookup.wait_reason(&facts.site)
     {
+        // A leftover Site can have the finalizer from an earlier release.
+        if has_finalizer && !owns && facts.store_lookup.is_leftover() {
+            effects.push(Effect::RemoveFinalizer);
+        }
         return await_restore(facts, effects, status, (reason, message), now);
     }
     status.conditions = current;

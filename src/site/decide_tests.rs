@@ -290,7 +290,8 @@ fn does_not_set_up_a_new_site_that_may_have_backups() {
                 facts(site(json!({ "metadata": { "finalizers": finalizers } })), absent());
             facts.store_lookup = known.clone();
             let decision = decide(&facts, at(0));
-            let expected: &[Effect] = if has_finalizer { &[] } else { &[Effect::AddFinalizer] };
+            let is_done = has_finalizer || known == unanswered();
+            let expected: &[Effect] = if is_done { &[] } else { &[Effect::AddFinalizer] };
             assert_eq!(decision.effects, expected, "only the finalizer is added");
             assert_eq!((decision.status.state, ready_reason(&decision)), (state, reason));
             let conditions = &decision.status.conditions;
@@ -301,6 +302,14 @@ fn does_not_set_up_a_new_site_that_may_have_backups() {
             assert!(text.contains("kubectl annotate site acme reprieve.dev/start-empty=true"));
             assert_eq!(text.contains("{\"sites\":{\"ids\":[\"site-1\"]}}"), known == backups());
         }
+    }
+    // The guard lets anybody delete a leftover of a purge that has no finalizer.
+    for (finalizers, expected) in
+        [(json!([]), vec![]), (json!([names::FINALIZER]), vec![Effect::RemoveFinalizer])]
+    {
+        let mut facts = facts(site(json!({ "metadata": { "finalizers": finalizers } })), absent());
+        facts.store_lookup = StoreLookup::Ended { request: Some("leave".into()) };
+        assert_eq!(decide(&facts, at(0)).effects, expected);
     }
     for known in [StoreLookup::NoBackups, StoreLookup::Skipped] {
         let mut facts = facts(site(json!({})), absent());

@@ -38,6 +38,7 @@ pub(super) struct Problem {
 pub enum Effect {
     /// Add the finalizer, which keeps the Site if a delete bypasses the guard.
     AddFinalizer,
+    RemoveFinalizer,
     CreateNamespace(String),
     AdoptNamespace(String),
     CreateAccount(String),

@@ -51,7 +51,10 @@ fn adds_the_finalizer_before_any_other_effect() {
     facts.request.metadata.finalizers = None;
     let decision = decide(&facts, at(1000));
     assert_eq!(decision.effects, [Effect::AddFinalizer]);
-    assert_eq!(Some(decision.status), facts.request.status);
+    assert_eq!(
+        Some(crate::kinds::DeletionRequestStatus { overview: None, ..decision.status }),
+        facts.request.status
+    );
 }
 
 #[test]

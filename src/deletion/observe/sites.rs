@@ -26,7 +26,8 @@ use crate::deletion::facts::SiteFacts;
 use crate::hold::read::parse_workload;
 use crate::hold::workload::{Claim, Disk, HeldKind};
 use crate::kinds::{
-    App, AppSpec, Backup, DeletionRequest, Inventory, Site, TargetKind, Time, names,
+    App, AppSpec, Backup, DeletionPhase, DeletionRequest, Inventory, NamespaceRef, Site,
+    TargetKind, Time, names,
 };
 
 /// The number of names per label selector. Selectors are part of the URL, which is only safe up to
@@ -59,8 +60,10 @@ pub(super) async fn sites(
     let api: Api<Namespace> = Api::all(ctx.client.clone());
     let asked: BTreeSet<String> = unlabelled.keys().cloned().collect();
     for namespace in by_name(&api, &asked, "namespaces").await? {
-        for site in &unlabelled[&namespace.name_any()] {
-            namespaces.entry(site.clone()).or_default().push(namespace.clone());
+        for name in &unlabelled[&namespace.name_any()] {
+            if !live.iter().any(|it| it.name_any() == *name && is_successor(it, &namespace)) {
+                namespaces.entry(name.clone()).or_default().push(namespace.clone());
+            }
         }
     }
     let all = live.into_iter().map(|site| {
@@ -71,6 +74,16 @@ pub(super) async fn sites(
         (name, SiteFacts { bypassed_guard, ..SiteFacts::of(site, namespaces) })
     });
     Ok(all.collect())
+}
+
+/// Whether a sync has recreated a namespace that the Site's purge has deleted. The purge leaves the new one alone.
+fn is_successor(site: &Site, namespace: &Namespace) -> bool {
+    let Some(status) = &site.status else { return false };
+    let is_replaced = |own: &NamespaceRef| {
+        own.name == namespace.name_any() && Some(&own.uid) != namespace.uid().as_ref()
+    };
+    status.deletion.as_ref().is_some_and(|it| it.phase == DeletionPhase::Purging)
+        && status.namespaces.iter().any(is_replaced)
 }
 
 /// Returns the names of all namespaces of these Sites.

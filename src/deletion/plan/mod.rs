@@ -311,10 +311,15 @@ fn contains(other: &OpenRequest, id: &str, live: LiveEntity<'_>) -> bool {
 /// Truncates the lists of volumes, workloads and other names to fit the status.
 fn shorten(entities: &mut [PlanEntity]) {
     let mut left = MAX_NAMES;
+    // These come first, because the retention window waits for every workload that they omit.
+    for entity in &mut *entities {
+        entity.runs_on.truncate(left);
+        left -= entity.runs_on.len();
+    }
     for entity in &mut *entities {
         entity.disks.truncate(left);
         left -= entity.disks.len();
-        for names in [&mut entity.runs_on, &mut entity.scratch, &mut entity.finalizers] {
+        for names in [&mut entity.scratch, &mut entity.finalizers] {
             names.truncate(left);
             left -= names.len();
         }

@@ -58,14 +58,13 @@ pub fn notes(
                         "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}{date}"
                     ),
                     _ if record.held.is_some() => format!(
-                        "DeletionRequest {name} held the {kind} {id}, and was lost. After the restore, a new request \
-                         holds it again and awaits approval (kubectl get dreq). If that is refused, request it yourself"
+                        "DeletionRequest {name} was lost; a new one will hold {id} and needs approval: `kubectl get dreq`"
                     ),
                     _ => format!(
                         "DeletionRequest {name} to {action} the {kind} {id}{date} was lost; request it again"
                     ),
                 };
-                if reason != Reason::Scheduled {
+                if reason != Reason::Scheduled && record.held.is_none() {
                     text.extend(command(record, id, now).map(|it| format!(": `{it}`")));
                 }
                 texts.entry(site).or_default().push(text);

@@ -30,10 +30,13 @@ struct Checked {
 
 pub async fn plan(session: &Session, path: &Path) -> Result<Exit> {
     let mut all: Vec<Checked> = vec![];
-    for manifest in read::requests(path)? {
+    let manifests = read::requests(path)?;
+    let cancelled =
+        Vec::from_iter(manifests.iter().filter(|it| it.spec.cancel).map(|it| it.name_any()));
+    for manifest in manifests {
         let open = all.iter().filter_map(|it| OpenRequest::of(&it.request));
         let planned = open.map(|it| OpenRequest { has_plan: true, ..it }).collect();
-        all.push(check(session, manifest, planned).await?);
+        all.push(check(session, manifest, planned, &cancelled).await?);
     }
 
     if !print(&Vec::from_iter(all.iter().map(|it| it.request.clone())))? {
@@ -64,11 +67,12 @@ fn message(request: &DeletionRequest) -> String {
     }
 }
 
-/// `planned` are the open requests of the earlier manifests.
+/// `planned` are the open requests of the earlier manifests, and `cancelled` has the names that any manifest cancels.
 async fn check(
     session: &Session,
     mut manifest: DeletionRequest,
     planned: Vec<OpenRequest>,
+    cancelled: &[String],
 ) -> Result<Checked> {
     let live = session.all::<DeletionRequest>().get_opt(&manifest.name_any()).await;
     if let Some(live) = with_operation(live, "read the DeletionRequest")?
@@ -81,7 +85,7 @@ async fn check(
     let mut facts = with_advice(preview(&session.client, manifest).await)?;
     facts.others.extend(planned);
     // The operator would wait for these, and then plan.
-    facts.others.retain(|it| it.has_plan && !it.is_ending);
+    facts.others.retain(|it| it.has_plan && !it.is_ending && !cancelled.contains(&it.name));
     let mut status = decide(&facts, facts.api_time).status;
     // Nobody can approve this plan, and its gates were not read.
     status.plan.get_or_insert_default().digest = None;
@@ -99,24 +103,26 @@ async fn check(
 
 /// Judges a manifest whose request exists. Returns `None` for a correction.
 fn compare(mut live: DeletionRequest, spec: &DeletionRequestSpec) -> Option<Checked> {
-    let fixed = |it: &DeletionRequestSpec| DeletionRequestSpec {
-        action: Some(it.action()),
-        cancel: false,
-        draft: false,
-        ..it.clone()
-    };
-    let is_same = fixed(&live.spec) == fixed(spec);
+    let is_same = live.spec.fixed() == spec.fixed();
     let cancels = spec.cancel && !live.spec.cancel;
     if live.is_correctable() && (!is_same || cancels) {
         return None;
     }
 
+    // Another request may hold its Sites.
+    let misses = cancels && live.status.iter().any(|it| it.is_from_elsewhere());
     let (title, advice) = match (is_same, cancels && !live.has_ended()) {
+        _ if misses => ("cannot be cancelled here", ""),
         (false, _) => ("cannot be changed", "Cancel it, and add a request with another name.\n"),
         (true, true) => ("would be cancelled", ""),
         (true, false) => ("is unchanged", ""),
     };
     live.spec.cancel |= cancels;
     let text = format!("{:?}: {}\n{advice}", state(&live), printable(&message(&live)));
-    Some(Checked { passes: is_same && !live.is_correctable(), request: live, title, text })
+    Some(Checked {
+        passes: is_same && !misses && !live.is_correctable(),
+        request: live,
+        title,
+        text,
+    })
 }

@@ -138,7 +138,7 @@ mod tests {
             ("[a]", "[4711]", "in quotes"),
             ("[a]", "[a", "line"),
             ("ended", "' '", "spec.reason"),
-            ("cancel:", "namespaces: [n]", "Release"),
+            ("cancel:", "namespaces: [web]", "Release"),
             ("{name: one}", "{}", "metadata.name"),
             ("name: one", "name: '[x](y)'", "name"),
         ] {

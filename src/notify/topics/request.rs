@@ -51,14 +51,19 @@ impl Request {
         // After a confirmation, the status describes the draft until the next reconcile.
         let approved = status.conditions.get(ConditionType::Approved);
         let is_stale = approved.is_some_and(|c| c.reason == Reason::NotConfirmed.as_str());
-        let is_awaiting = status.state == Some(RequestState::AwaitingApproval) && !is_stale;
+        // A hold that was resumed in a new cluster has no quorum, and does not expire.
+        let is_held = status.state == Some(RequestState::Held)
+            && approved.is_some_and(|c| c.reason == Reason::AwaitingApprovals.as_str());
+        let is_awaiting =
+            status.state == Some(RequestState::AwaitingApproval) && !is_stale || is_held;
         let plan = status.plan.as_ref().filter(|_| is_awaiting)?;
         let detail = plan.digest.clone()?;
         if history.has(MessageEvent::ApprovalNeeded, &detail) {
             return None;
         }
         let head = plan.head.as_ref();
-        let expires = head.map(|head| head.policy.quorum.expires_after_seconds);
+        let expires =
+            head.map(|head| head.policy.quorum.expires_after_seconds).filter(|_| !is_held);
         let deadline = plan.planned_time.zip(expires).map(|(at, after)| at.plus_seconds(after));
         let fields = json!({
             "digest": detail, "requester": head.and_then(|head| head.requested_by.clone()),

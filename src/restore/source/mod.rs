@@ -132,6 +132,12 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
     }
     match &facts.choice {
         Some(choice) => scope_of_choice(choice),
+        None if request.status.iter().any(|it| it.is_from_elsewhere()) => {
+            Err(nothing_to_restore(format!(
+                "DeletionRequest {name} ran in another cluster; list its IDs in source.sites or source.apps, and set \
+             includePurged: true"
+            )))
+        }
         None => Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything"))),
     }
 }

@@ -25,11 +25,10 @@ pub fn is_named(request: &DeletionRequest) -> bool {
     request.metadata.generate_name.is_none() && !request.is_inert()
 }
 
-/// Returns the state of a request that must not start again. A new cluster resumes the hold of Sites by itself.
+/// An open request is recorded too, because an earlier one with its name and spec may have ended.
 pub fn state_to_record(request: &DeletionRequest) -> Option<RequestState> {
-    let of_sites = request.spec.deletes() && request.spec.target.kind == TargetKind::Site;
     let state = request.status.as_ref()?.state?;
-    (is_named(request) && (state.is_final() || state.holds() && of_sites)).then_some(state)
+    (is_named(request) && state != RequestState::Planning).then_some(state)
 }
 
 fn location(request: &DeletionRequest) -> String {
@@ -38,9 +37,7 @@ fn location(request: &DeletionRequest) -> String {
 
 /// Tells a reused name from the same request.
 fn digest(request: &DeletionRequest) -> String {
-    let spec = &request.spec;
-    let fields = json!([spec.action(), spec.target.kind, spec.target.ids, spec.reason]);
-    digest_of(fields.to_string().as_bytes())
+    digest_of(json!(request.spec.fixed()).to_string().as_bytes())
 }
 
 impl Store {
@@ -59,7 +56,8 @@ impl Store {
         self.overwrite_document(&location(request), &record).await
     }
 
-    /// Returns the last state of the same request in another cluster.
+    /// Returns the last state of the same request in another cluster, if it must not start again. A new cluster
+    /// resumes the hold of Sites by itself.
     pub async fn state_elsewhere(
         &self,
         request: &DeletionRequest,
@@ -67,6 +65,7 @@ impl Store {
     ) -> Result<Option<RequestState>, StoreError> {
         let stored = self.document::<NamedRecord>(&location(request)).await?;
         let same = stored.filter(|it| it.cluster != cluster && it.digest == digest(request));
-        Ok(same.map(|it| it.state))
+        let of_sites = request.spec.deletes() && request.spec.target.kind == TargetKind::Site;
+        Ok(same.map(|it| it.state).filter(|it| it.is_final() || it.holds() && of_sites))
     }
 }

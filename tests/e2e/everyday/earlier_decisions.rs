@@ -49,7 +49,7 @@ async fn a_new_cluster_gets_no_deleted_policy_and_hears_of_the_lost_request() {
     let policies =
         || ["kept", "retired", "unused"].map(|it| admin.try_get(&format!("dpol {it}")).is_ok());
 
-    let request = "request site id/site-cork --reason=repeats-leaving";
+    let request = "a new one will hold site-cork";
     let named = ["DeletionPolicy kept", "because it was deleted", "no lost Site names it", request];
     eprintln!("{}", plugin.expect_line("restore all --dry-run", 0, &named));
     assert_eq!(policies(), [false; 3]);

@@ -61,6 +61,8 @@ async fn a_request_is_checked_corrected_and_does_nothing_in_a_new_cluster() {
     office.admin.wait_for_state("b", "AwaitingApproval");
     office.check(&typo, 3, &["is unchanged", "site-9"]);
     office.check(&manifest("b", "site-2", ""), 3, &["cannot be changed"]);
+    let replaced = manifest("c", "site-1", "") + &valid.replace("ended,", "ended, cancel: true,");
+    office.check(&replaced, 0, &["c would await", "b would be cancelled"]);
     office.alice.apply(&manifest("b", "site-2", "")).expect_error(&["immutable"]);
     eventually("the refusal's record", || !office.stored("ledger/requests").is_empty());
 
@@ -120,4 +122,28 @@ async fn a_request_is_checked_corrected_and_does_nothing_in_a_new_cluster() {
         assert_eq!(condition(&copy, "Stalled"), "absent");
     }
     expect_condition(&alice.wait_for_state("renamed", "Refused"), "Succeeded", &["UnknownId"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_namespace_that_a_sync_recreates_does_not_stall_the_purge() {
+    let Some(mut office) = Office::start().await else { return };
+    office.site("acme", 1, false);
+    let wait = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: slow, namespace: acme, finalizers: [example.com/wait]}";
+    office.admin.apply(wait).expect_ok();
+    office.hold("leave", "Site", &["site-1"], 10);
+    office.admin.wait_until("configmap slow -n acme", "the purge", |it| {
+        it["metadata"]["deletionTimestamp"].is_string()
+    });
+
+    office.0.operator.process_mut().terminate().unwrap();
+    office.0.operator.process_mut().wait(crate::support::user::WAIT_TIMEOUT).await.unwrap();
+    office.kubectl(
+        r#"patch configmap slow -n acme --type=merge -p {"metadata":{"finalizers":null}}"#,
+    );
+    eventually("the new namespace", || office.admin.kubectl("create namespace acme").ok);
+    office.0.operator = office.sandbox.start_operator(&[SIGNING_KEY]).await.unwrap();
+
+    office.admin.wait_for_state("leave", "Completed");
+    assert!(office.has("namespace acme") && !office.has("site acme"));
 }

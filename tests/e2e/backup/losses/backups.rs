@@ -168,7 +168,7 @@ fn holds_the_backup_after_an_incomplete_restore(fixture: &Fixture) {
 fn restores_objects_pruned_during_the_hold(fixture: &Fixture) {
     fixture.site("pruned", 3);
     fixture.cluster.hold("prune", "Site", &["site-pruned"], 10);
-    fixture.kubectl("delete secret s0 s1 -n pruned");
+    fixture.cluster.admin.collect_garbage("secret s0 s1 -n pruned");
     fixture.cluster.alice.wait_for_state("prune", "Completed");
     let restore = fixture.restore("unpruned", "request prune", 0);
     expect_entry(&restore, "notices", "FromEarlierBackup", &["pruned/s1"]);

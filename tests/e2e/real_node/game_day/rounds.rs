@@ -279,6 +279,12 @@ async fn one_screen_names_the_damaged_tenants_and_its_commands_repair_them() {
         &new.restorer.screen("restore all --from=store --yes", 3),
         12,
     );
+    let is_held = |list: &serde_json::Value| list["items"][0]["status"]["retention"].is_object();
+    let again =
+        new.admin.wait_until("dreq", "a new hold", is_held)["items"][0]["metadata"]["name"].take();
+    new.restorer.expect_line(&format!("cancel {}", again.as_str().unwrap()), 0, &[]);
+    new.admin.wait_for_state(again.as_str().unwrap(), "Cancelled");
+
     let day = Day(&new);
     day.add_customer();
     assert_eq!(SITES[..4].iter().map(|it| day.state(it)).collect::<Vec<_>>(), expected);
