@@ -171,14 +171,18 @@ pub async fn create_namespace(session: &Session) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the Secret exists, so that a concurrent run cannot replace a key.
-pub async fn create_secret(session: &Session, name: &str, entries: &Entries) -> Result<()> {
+pub fn manifest(name: &str, entries: &Entries) -> Secret {
     let data = entries.iter().map(|(key, value)| (key.clone(), ByteString(value.clone())));
     let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
     secret.metadata.name = Some(name.to_owned());
+    secret.metadata.namespace = Some(OPERATOR_NAMESPACE.to_owned());
+    secret
+}
 
+/// Fails if the Secret exists, so that a concurrent run cannot replace a key.
+pub async fn create_secret(session: &Session, name: &str, entries: &Entries) -> Result<()> {
     let api = Api::<Secret>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
-    let created = api.create(&PostParams::default(), &secret).await;
+    let created = api.create(&PostParams::default(), &manifest(name, entries)).await;
     with_operation(created, &format!("create the Secret {name}"))?;
     eprintln!("secret/{name} created with {}", Vec::from_iter(entries.keys().cloned()).join(", "));
     Ok(())

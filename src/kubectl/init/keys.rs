@@ -11,6 +11,8 @@ use super::cluster::{Entries, KEYS_SECRET};
 use crate::kinds::names::{IDENTITY, SIGNING_KEY};
 use crate::store::{Encryption, Keys, generate};
 
+const MANIFESTS: &str = "secrets.yaml";
+
 pub struct KeyFiles {
     /// The files by name.
     pub entries: Entries,
@@ -112,6 +114,23 @@ impl KeyFiles {
                 eprintln!("Saved {}", file.display());
             }
         }
+        Ok(())
+    }
+
+    /// Writes the Secrets beside the keys, where Git ignores them. An earlier file may have the only copy of other
+    /// credentials or keys, so it is never replaced.
+    pub fn save_manifests(&self, yaml: &str) -> Result<()> {
+        let file = self.directory.join(MANIFESTS);
+        ignore_in_git(&self.directory, [MANIFESTS.to_owned()].iter())?;
+
+        match fs::read(&file) {
+            Ok(old) if old == yaml.as_bytes() => {}
+            Ok(_) => {
+                bail!("{} has other Secrets. Move it away, and repeat the command", file.display())
+            }
+            Err(_) => write_new(&file, yaml.as_bytes())?,
+        }
+        eprintln!("Saved {}", file.display());
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use anyhow::{Result, anyhow, bail};
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use self::cluster::{KEYS_SECRET, STORE};
+use self::cluster::{Entries, KEYS_SECRET, STORE};
 use self::keys::KeyFiles;
 use self::store_access::{StoreAccess, Wanted};
 use super::Exit;
@@ -45,6 +45,10 @@ pub struct Args {
     /// The directory for your copy of the keys. Keys that it already has are used.
     #[arg(long, value_name = "DIRECTORY", default_value = "reprieve-keys", value_parser = keys::directory)]
     keys_dir: PathBuf,
+    /// Write the Secrets to secrets.yaml in the keys' directory, and change nothing in the cluster. Encrypt
+    /// that file before you commit it.
+    #[arg(long)]
+    secret_manifests: bool,
     /// Copy no credentials, because the operator gets its own through its ServiceAccount.
     #[arg(long)]
     workload_identity: bool,
@@ -187,13 +191,22 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
 
     // The copy comes first, so that no backup can have a key that exists only in the cluster.
     keys.save()?;
-    cluster::create_namespace(session).await?;
-    if in_cluster.is_none() {
-        cluster::create_secret(session, KEYS_SECRET, &keys.entries).await?;
-    }
-    if let Some(settings) = new_settings.filter(|it| !it.is_empty()) {
-        let entries = settings.into_iter().map(|(name, value)| (name, value.into())).collect();
-        cluster::create_secret(session, STORE, &entries).await?;
+    let new_settings = new_settings.filter(|it| !it.is_empty());
+    let new_store: Option<Entries> =
+        new_settings.map(|all| all.into_iter().map(|(name, value)| (name, value.into())).collect());
+    if args.secret_manifests {
+        let store = new_store.or(cluster::secret(session, STORE).await?);
+        let mut secrets = vec![cluster::manifest(KEYS_SECRET, &keys.entries)];
+        secrets.extend(store.map(|it| cluster::manifest(STORE, &it)));
+        keys.save_manifests(&yaml(&secrets))?;
+    } else {
+        cluster::create_namespace(session).await?;
+        if in_cluster.is_none() {
+            cluster::create_secret(session, KEYS_SECRET, &keys.entries).await?;
+        }
+        if let Some(entries) = new_store {
+            cluster::create_secret(session, STORE, &entries).await?;
+        }
     }
 
     println!(
@@ -323,10 +336,13 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
         return;
     }
 
-    eprintln!(
-        "Next: helm install reprieve charts/reprieve -n {OPERATOR_NAMESPACE} -f values.yaml --set \
-         image.repository=REGISTRY/reprieve --wait"
-    );
+    match args.secret_manifests {
+        true => eprintln!("Next: encrypt secrets.yaml, and commit the result. See docs/gitops.md"),
+        false => eprintln!(
+            "Next: helm install reprieve charts/reprieve -n {OPERATOR_NAMESPACE} -f values.yaml --set \
+             image.repository=REGISTRY/reprieve --wait"
+        ),
+    }
     if survey.sites > 0 {
         eprintln!(
             "Only one cluster can write to a store. To recover a lost cluster, then run `kubectl \

@@ -22,7 +22,7 @@ impl Flux {
     }
 
     pub fn evaluate(&self, objects: &[Value]) -> Vec<Value> {
-        let kustomization = file("deploy/flux/tenant.yaml");
+        let kustomization = file("examples/gitops/flux/sync.yaml");
         run_tool(Command::new(&self.program).arg("health").arg(kustomization), objects)
     }
 

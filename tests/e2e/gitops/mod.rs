@@ -1,5 +1,5 @@
 //! Tests the health checks, syncs and actions of Argo CD and Flux on live objects. It uses the
-//! files in `deploy/argocd` and `deploy/flux`, Argo CD's Lua scripts and Flux's libraries.
+//! files in `deploy/argocd` and `examples/gitops`, Argo CD's Lua scripts and Flux's libraries.
 
 mod argocd;
 mod flux;

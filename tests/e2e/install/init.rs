@@ -82,6 +82,16 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     admin.kubectl("get namespace reprieve-system").expect_error(&["NotFound"]);
     assert_eq!(fs::read_dir(home).unwrap().count(), 0);
 
+    let for_git = format!("{STORE} --secret-manifests --keys-dir git");
+    laptop.init(&for_git, 0, &["Saved git/secrets.yaml"]);
+    laptop.init(&for_git, 0, &[]);
+    laptop.with("AWS_REGION", "eu-west-1").init(&for_git, 1, &["has other Secrets"]);
+    assert_eq!(
+        fs::metadata(home.join("git/secrets.yaml")).unwrap().permissions().mode() & 0o077,
+        0
+    );
+    admin.kubectl("get namespace reprieve-system").expect_error(&["NotFound"]);
+
     let values =
         laptop.init(STORE, 0, &["no backups yet", "AWS_SECRET_ACCESS_KEY", "helm install"]);
     let keys = laptop.keys("reprieve-keys");

@@ -21,7 +21,7 @@ const SERVED: &str = "read text < /files/text; echo $text $value";
 const ACCEPTANCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acceptance");
 
 /// An administrator's terminal. The plugin runs in the node's network, which has the S3 server.
-fn terminal(stage: &Stage, helm_flags: &str) -> Shell {
+pub fn terminal(stage: &Stage, helm_flags: &str) -> Shell {
     let directory = stage.sandbox.dir().join("terminal");
     let helm = stage.sandbox.helm().expect("Helm");
     let programs = [
@@ -56,7 +56,7 @@ fn terminal(stage: &Stage, helm_flags: &str) -> Shell {
     Shell::new(&directory, &programs, &environment)
 }
 
-fn block(page: &str, start: &str) -> Block {
+pub fn block(page: &str, start: &str) -> Block {
     commands(page).into_iter().find(|it| it.text.starts_with(start)).expect(start)
 }
 

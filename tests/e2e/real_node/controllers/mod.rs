@@ -3,6 +3,7 @@
 mod cloudnative_pg;
 mod deleted_cluster;
 mod flux;
+mod from_git;
 mod helm;
 mod primaries;
 mod pruned;

@@ -1,18 +1,23 @@
-# One tenant in Git. The Apps depend on the Site, because the Site creates their namespace.
-# Add `healthCheckExprs` to every Kustomization that contains Reprieve objects. Without them, Flux waits
-# for days for a held Site, and does not wait for a new request at all.
+# Flux applies this directory after `flux bootstrap … --path=flux`.
+# Without `healthCheckExprs`, Flux waits for days for a held Site, and does not wait for a new request at all.
 apiVersion: v1
 kind: List
 items:
   - apiVersion: kustomize.toolkit.fluxcd.io/v1
     kind: Kustomization
-    metadata: {name: acme, namespace: flux-system}
+    metadata: {name: tenants, namespace: flux-system}
     spec:
+      dependsOn: [{name: reprieve}]
       sourceRef: {kind: GitRepository, name: flux-system}
-      path: ./tenants/acme/site
+      path: ./tenants
       interval: 10m
+      retryInterval: 1m
       timeout: 2m
       prune: true
+      deletionPolicy: Orphan
+      # Keeps the annotations that people add with kubectl.
+      commonMetadata:
+        annotations: {kustomize.toolkit.fluxcd.io/ssa: Merge}
       wait: true
       healthCheckExprs: &health
         - apiVersion: reprieve.dev/v1alpha1
@@ -60,15 +65,58 @@ items:
           inProgress: *inProgress
           failed: *failed
           current: *current
+  # A refused request fails only this one, so that it blocks no tenant.
   - apiVersion: kustomize.toolkit.fluxcd.io/v1
     kind: Kustomization
-    metadata: {name: acme-apps, namespace: flux-system}
+    metadata: {name: requests, namespace: flux-system}
     spec:
-      dependsOn: [{name: acme}]
+      dependsOn: [{name: reprieve}]
       sourceRef: {kind: GitRepository, name: flux-system}
-      path: ./tenants/acme/apps
+      path: ./requests
       interval: 10m
       timeout: 2m
       prune: true
+      deletionPolicy: Orphan
+      commonMetadata:
+        annotations: {kustomize.toolkit.fluxcd.io/ssa: Merge}
+      # From Kubernetes 1.36, the guard would set this itself.
+      patches:
+        - target: {kind: DeletionRequest}
+          patch: |
+            apiVersion: reprieve.dev/v1alpha1
+            kind: DeletionRequest
+            metadata:
+              name: all
+              annotations:
+                reprieve.dev/requested-by: system:serviceaccount:flux-system:kustomize-controller
       wait: true
       healthCheckExprs: *health
+  - apiVersion: kustomize.toolkit.fluxcd.io/v1
+    kind: Kustomization
+    metadata: {name: platform, namespace: flux-system}
+    spec:
+      dependsOn: [{name: reprieve}]
+      sourceRef: {kind: GitRepository, name: flux-system}
+      path: ./platform
+      interval: 10m
+      timeout: 5m
+      prune: true
+      deletionPolicy: Orphan
+      decryption: {provider: sops, secretRef: {name: sops-age}}
+      healthChecks:
+        - {apiVersion: apps/v1, kind: Deployment, name: reprieve, namespace: reprieve-system}
+        - {apiVersion: reprieve.dev/v1alpha1, kind: DeletionPolicy, name: default}
+      healthCheckExprs: *health
+  # It does not wait, because the operator needs the settings from `platform`.
+  - apiVersion: kustomize.toolkit.fluxcd.io/v1
+    kind: Kustomization
+    metadata: {name: reprieve, namespace: flux-system}
+    spec:
+      sourceRef: {kind: GitRepository, name: reprieve}
+      path: ./deploy
+      interval: 1h
+      retryInterval: 1m
+      prune: true
+      deletionPolicy: Orphan
+      images: [{name: reprieve, newName: REGISTRY/reprieve, newTag: 0.7.0}]
+      # Before Kubernetes 1.36, add: components: [before-1.36]
