@@ -171,7 +171,8 @@ impl RestoreContext {
         let mut next = self.rollback(job, claims, Mandate { consent, returning }, ended.len());
         next.spec.source.sites = Some(RestoreIds { ids: vec![job.site.id.clone()], at_time });
         next.spec.data = Some(self.data.clone());
-        next.spec.include_purged = self.include_purged;
+        // This Restore has checked that the purge was of the same tenant, but the Site does not show that yet.
+        next.spec.include_purged = self.include_purged || self.names_request;
         Ok(next)
     }
 

@@ -335,7 +335,9 @@ fn alert_rules_use_existing_metrics(admin: &User, operator: &Operator) {
             // Other tests cover the metrics that appear later. Drill metrics need a drill run
             // (`restore::drill`), the count of retained volumes needs a scan some minutes after
             // startup (`deletion::volumes`), and the recipients metric needs a Notifier (`notify`).
+            // An outage needs a tenant (`everyday::undo::verdicts`).
             let later = metric.starts_with("reprieve_drill_")
+                || metric.starts_with("reprieve_tenant_down_")
                 || ["reprieve_kept_disks", "reprieve_message_recipients_unreachable"]
                     .contains(&metric);
             let seen = later || text.lines().any(sample);

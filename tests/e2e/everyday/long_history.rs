@@ -17,6 +17,8 @@ async fn a_recovery_a_typo_and_a_backup_open_no_old_catalogue_entry() {
     back_up();
     back_up();
     let old = paths_below(&office.sandbox.store_dir().join("sites"));
+    // The names of the files give their order only to the second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
     back_up();
 
     delete_namespaces(&office, &["acme"]);
