@@ -85,7 +85,8 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let for_git = format!("{STORE} --secret-manifests --keys-dir git");
     laptop.init(&for_git, 0, &["Saved git/secrets.yaml"]);
     laptop.init(&for_git, 0, &[]);
-    laptop.with("AWS_REGION", "eu-west-1").init(&for_git, 1, &["has other Secrets"]);
+    let unchecked = format!("{for_git} --skip-store-check");
+    laptop.with("AWS_REGION", "eu-west-1").init(&unchecked, 1, &["has other Secrets"]);
     assert_eq!(
         fs::metadata(home.join("git/secrets.yaml")).unwrap().permissions().mode() & 0o077,
         0

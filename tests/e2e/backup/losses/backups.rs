@@ -66,8 +66,11 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
         "FullerBackup",
         &["good"],
     );
-    let undo =
+    let timeline =
         advice.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&advice);
+    let screen = fixture.restorer.expect_line(timeline, 0, &[]);
+    let undo = screen.lines().find_map(|it| it.find("reprieve undo ").map(|at| &it[at + 9..]));
+    let undo = undo.expect(&screen).trim_end();
     fixture.restorer.expect_line(&format!("{undo} --yes"), 0, &[]);
     assert_eq!(elements(&fixture.get("secret -n emptied")["items"]).len(), 6);
 
