@@ -31,6 +31,7 @@ pub fn workload(kind: &str, namespace: &str, name: &str, spec: Value) -> HeldObj
         claim_templates: vec![],
         scratch: false,
         between_revisions: false,
+        is_rollout_halted: false,
         owners: vec![],
         claim: None,
         claim_terminating: false,

@@ -92,6 +92,7 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
         own["labels"] = json!({ (names::LABEL_KEPT): label });
     }
     let pods = |field: &str| live["status"][field].as_i64().unwrap_or_default();
+    let strategy = &live["spec"]["updateStrategy"];
     let rolls = kind == HeldKind::Deployment || kind_name == "StatefulSet";
     let volumes = live["spec"]["template"]["spec"]["volumes"].as_array();
     let is_scratch = |v: &Value| !v["emptyDir"].is_null() || !v["ephemeral"].is_null();
@@ -105,6 +106,9 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
         claim_templates: claim_templates(live),
         mounts: mounted_by(live).map(str::to_owned).collect(),
         between_revisions: rolls && pods("updatedReplicas") < pods("replicas"),
+        is_rollout_halted: live["spec"]["paused"] == true
+            || strategy["type"] == "OnDelete"
+            || strategy["rollingUpdate"]["partition"].as_i64() > Some(0),
         scratch: volumes.into_iter().flatten().any(is_scratch),
         owners: owner_uids(live),
         claim: None,

@@ -80,6 +80,8 @@ pub struct HeldObject {
     /// Whether some Pods run an older revision, because a rollout is in progress, stuck, paused or
     /// partitioned. Scaling up from zero would start all Pods at the newest revision.
     pub between_revisions: bool,
+    /// Whether the owner has halted the rollout on purpose, by a pause, a partition or `OnDelete`.
+    pub is_rollout_halted: bool,
     /// The UIDs of the owners. For a snapshot content, the owners of its VolumeSnapshot.
     pub owners: Vec<String>,
     /// For a snapshot content, the source PVC as `namespace/name`.

@@ -61,6 +61,7 @@ pub fn site(index: usize, age: u8) -> SiteFacts {
         claim: None,
         claim_terminating: false,
         between_revisions: false,
+        is_rollout_halted: false,
         site_id: None,
     };
     let volume = held(

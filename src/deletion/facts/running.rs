@@ -91,8 +91,9 @@ impl<'a> LiveEntity<'a> {
     pub(crate) fn observed_to_run(self) -> Option<BTreeSet<Running>> {
         let running = |group: &PodGroup| {
             let workload = self.scalable_owner(group);
-            let is_rolling_out =
-                workload.is_some_and(|it| it.between_revisions && !it.was_stopped());
+            let is_rolling_out = workload.is_some_and(|it| {
+                it.between_revisions && !it.is_rollout_halted && !it.was_stopped()
+            });
             let is_stopping = workload.is_some_and(HeldObject::is_scaled_down);
             (!is_stopping).then(|| Running { owner: group.top_owner.clone(), is_rolling_out })
         };

@@ -69,8 +69,11 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
     let timeline =
         advice.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&advice);
     let screen = fixture.restorer.expect_line(timeline, 0, &[]);
-    let undo = screen.lines().find_map(|it| it.find("reprieve undo ").map(|at| &it[at + 9..]));
-    let undo = undo.expect(&screen).trim_end();
+    eprintln!("{screen}");
+    // The other entry is the Restore of one Secret.
+    let mut commands = screen.lines().filter_map(|it| Some(it.split_once("kubectl reprieve ")?.1));
+    let undo = commands.find(|it| it.starts_with("undo ") && !it.contains("--remove-added"));
+    let undo = undo.expect("an undo").trim_end();
     fixture.restorer.expect_line(&format!("{undo} --yes"), 0, &[]);
     assert_eq!(elements(&fixture.get("secret -n emptied")["items"]).len(), 6);
 
