@@ -138,8 +138,14 @@ impl World {
         self.random.shuffle(&mut keys);
         let count = 1 + self.random.usize(..keys.len());
         keys.truncate(count);
-        let delete = format!("delete -n {} {}", tenant.name, keys.join(" ").to_lowercase());
-        self.cluster.admin.kubectl(&delete).expect_ok();
+        let objects = format!("-n {} {}", tenant.name, keys.join(" ").to_lowercase());
+        let result = self.cluster.admin.kubectl(&format!("delete {objects}"));
+        // A hold stops a sync, but a held Site can still lose objects with their owner.
+        if result.err.contains("reprieve-hold") {
+            self.cluster.admin.collect_garbage(&format!("{objects} --ignore-not-found"));
+        } else {
+            result.expect_ok();
+        }
         tenant.objects.retain(|key, _| !keys.contains(key));
     }
 
