@@ -70,7 +70,8 @@ pub struct Args {
     pub(super) pages_address: Option<Url>,
 
     /// The number of objects of one kind to reconcile in parallel, from 1 to 256. A higher value is
-    /// faster for a large fleet and puts more load on the API server.
+    /// faster for a large fleet and puts more load on the API server. A Restore that waits does not count,
+    /// and dry runs and rollbacks each have this limit for themselves.
     #[arg(
         long,
         env = "REPRIEVE_CONCURRENCY",

@@ -16,13 +16,13 @@ use kube::runtime::{WatchStreamExt, reflector};
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
 
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::error_condition::{ErrorConditions, HasConditions};
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::metrics::{ControllerLabel, Counts, Reconciled};
+use crate::cluster::runtime::permits::{HasLane, Lane, Permits};
 use crate::cluster::runtime::shutdown::Shutdown;
 use crate::kinds::Reason;
 
@@ -71,13 +71,11 @@ pub async fn drive<K, F>(
     shutdown: Shutdown,
     reconcile: impl Fn(Arc<K>) -> F + Clone + Send + Sync + 'static,
 ) where
-    K: HasConditions + DeserializeOwned + Send + Sync + 'static,
+    K: HasConditions + HasLane + DeserializeOwned + Send + Sync + 'static,
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     let store = controller.store();
-    // The semaphore is first come, first served. kube-runtime's own limit picks any waiting object,
-    // which can starve one for minutes in a busy controller.
-    let permits = Arc::new(Semaphore::new(usize::from(ctx.concurrency.max(1))));
+    let permits = Permits::new(usize::from(ctx.concurrency.max(1)), usize::from(MAX_QUEUED / 2));
     let to_close = permits.clone();
     let config =
         controller::Config::default().concurrency(MAX_QUEUED.saturating_add(ctx.concurrency));
@@ -103,12 +101,11 @@ pub async fn drive<K, F>(
             move |object, state| {
                 let (reconcile, permits) = (reconcile.clone(), permits.clone());
                 async move {
-                    let Ok(_permit) = permits.acquire_owned().await else {
-                        return Ok(Action::await_change());
-                    };
-                    // Box the future, so that only running reconciles use its memory.
-                    let once = Box::pin(state.reconcile_once(&object, timeout, reconcile));
-                    Ok::<_, Error>(once.await)
+                    let lane = object.0.as_ref().map_or(Lane::Work, HasLane::lane);
+                    let once = || state.reconcile_once(&object, timeout, reconcile);
+                    Ok::<_, Error>(
+                        permits.run(lane, once).await.unwrap_or_else(Action::await_change),
+                    )
                 }
             },
             |_, _, _| Action::requeue(MAX_BACKOFF),

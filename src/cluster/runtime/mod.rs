@@ -17,6 +17,7 @@ pub mod leader_election;
 pub mod metric_set;
 pub mod metrics;
 pub mod own_lists;
+pub mod permits;
 mod recorders;
 pub mod schedule;
 pub mod shutdown;

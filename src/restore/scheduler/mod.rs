@@ -17,6 +17,7 @@ use futures::FutureExt;
 use futures::stream::{self, FuturesUnordered, StreamExt};
 
 use crate::cluster::Result;
+use crate::cluster::runtime::permits;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::job::Job;
 use crate::restore::site::attempt::{Attempt, AttemptProgress, Interrupted};
@@ -128,10 +129,14 @@ impl Scheduler<'_> {
             let pause = waits
                 .filter_map(|(at, _)| at.checked_duration_since(now))
                 .fold(TICK, Duration::min);
-            tokio::select! {
-                Some(finished) = running.next() => self.record_attempt(&mut queue, finished),
-                Some(()) = status_writes.next() => {}
-                () = tokio::time::sleep(pause) => {}
+            if !running.is_empty() || !status_writes.is_empty() {
+                tokio::select! {
+                    Some(finished) = running.next() => self.record_attempt(&mut queue, finished),
+                    Some(()) = status_writes.next() => {}
+                    () = tokio::time::sleep(pause) => {}
+                }
+            } else if !permits::pause(pause).await {
+                return;
             }
             if !self.cancellation.is_cancelled() && last_report.elapsed() >= REPORT_INTERVAL {
                 last_report = Instant::now();

@@ -78,3 +78,44 @@ async fn a_refusal_affects_only_its_own_workload() {
     office.run("oncall", &format!("{undo} --yes"), 0, &[]);
     assert_eq!(office.admin.get("pvc notes -n acme")["spec"]["volumeName"], "notes");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn undos_that_wait_block_neither_their_rollbacks_nor_other_recoveries() {
+    const SITES: [&str; 3] = ["acme", "bolt", "cork"];
+    let Some(mut office) = Office::with_databases(&SITES).await else { return };
+    office.0.operator.process_mut().terminate().unwrap();
+    office.0.operator.process_mut().wait(crate::support::user::WAIT_TIMEOUT).await.unwrap();
+    let flags = [crate::everyday::SIGNING_KEY, "--concurrency=1"];
+    office.0.operator = office.sandbox.start_operator(&flags).await.unwrap();
+    office.sandbox.wait_for_journal().await.unwrap();
+    office.wait_until_recorded();
+    let (before, undo) = (SITES.map(|site| office.database(site)), undo_from_now());
+
+    // The quota keeps the first undo waiting for its Pod.
+    office.kubectl("create quota pods -n acme --hard=pods=0");
+    office.script("acme");
+    for site in SITES {
+        office.kubectl(&format!("delete pvc --all -n {site} --wait=false"));
+        office.run(
+            "oncall",
+            &format!("{undo} --site={site} --yes --no-wait --name={site}"),
+            0,
+            &[],
+        );
+    }
+
+    let expect_success = |site: &str| {
+        let has_ended = |it: &serde_json::Value| it["status"]["completionTime"].is_string();
+        let ended = office.admin.wait_until(&format!("restore {site}"), "its end", has_ended);
+        crate::support::user::expect_condition(&ended, "Succeeded", &["True"]);
+    };
+    expect_success("bolt");
+    expect_success("cork");
+    assert!(office.admin.get("restore acme")["status"]["completionTime"].is_null());
+
+    office.kubectl("delete quota pods -n acme");
+    office.kubectl("annotate sts db -n acme retry=now");
+    expect_success("acme");
+    assert_eq!(SITES.map(|site| office.database(site)), before);
+}
