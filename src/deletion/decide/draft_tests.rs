@@ -5,7 +5,7 @@ use crate::deletion::plan::scope;
 use crate::deletion::tests::fixtures::{
     approve, at, facts, other, plan_digest, policy, reason, state, step,
 };
-use crate::kinds::{ConditionType, RequestState, TargetKind};
+use crate::kinds::{ConditionType, Reason, RequestState, TargetKind};
 
 fn planned_draft() -> Facts {
     let mut facts = facts(&["a"]);
@@ -86,6 +86,8 @@ fn an_old_draft_does_not_displace_a_confirmed_request() {
         (&confirmed, request(1, true), false),
     ] {
         let facts = Facts { others: vec![rival.clone()], ..own.clone() };
-        assert_eq!(scope(&facts).is_err(), refused, "{rival:?}");
+        let reason = scope(&facts).err().map(|refusal| refusal.reason);
+        let expected = if rival.has_plan { Reason::InOtherRequest } else { Reason::Progressing };
+        assert_eq!(reason, refused.then_some(expected), "{rival:?}");
     }
 }
