@@ -32,7 +32,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
     ("deletion", &["facts", "plan", "gates", "decide", "act"]),
     ("deletion", &["facts", "ledger", "observe"]),
     ("deletion", &["gates", "observe"]),
-    ("restore", &["job", "archive", "objects", "site", "scheduler"]),
+    ("restore", &["job", "archive", "objects", "site", "plan", "run", "scheduler"]),
     ("restore", &["job", "source", "decide"]),
     ("restore", &["estimate", "site"]),
     ("site", &["facts", "decision", "decide"]),
@@ -105,6 +105,8 @@ const PURE: &[&str] = &[
     "recycle_bin/release/blockers",
     "restore/action",
     "restore/archive",
+    "restore/consent",
+    "restore/dry_run/report",
     "restore/dry_run/sites",
     "restore/dry_run/tally",
     "restore/health/accidents",
@@ -117,8 +119,12 @@ const PURE: &[&str] = &[
     "restore/serving/start",
     "restore/serving/summary",
     "restore/timeline/refusals",
+    "restore/ending",
     "restore/estimate",
     "restore/gate/harm",
+    "restore/plan/together",
+    "restore/plan/value",
+    "restore/plan/wording",
     "restore/rollback/proposal",
     "restore/timeline/proposal",
     "restore/objects/diff",
@@ -137,6 +143,7 @@ const PURE: &[&str] = &[
     "restore/undo/request",
     "restore/undo/changes/reverse",
     "restore/undo/changes/cause",
+    "restore/undo/changes/third_value",
     "restore/timeline/describe",
     "restore/undo/databases",
     "restore/undo/failures",
@@ -523,6 +530,7 @@ fn only_known_files_delete_objects() {
         "kubectl/dry_run.rs",
         "kubectl/rollback.rs",
         "restore/rollback/act.rs",
+        "restore/run/remove.rs",
         "restore/site/added.rs",
         "restore/site/restart/stuck.rs",
         "snapshots/cleanup.rs",
@@ -613,7 +621,9 @@ fn only_the_gate_gives_up_a_volume() {
         ["hold/gate", "hold/workload"]
     );
     assert_eq!(any(&["ANNOTATION_FORMER):null", "ANNOTATION_FORMER]="]), ["hold/workload"]);
-    let reverts = files_with(|code| code.contains(".revert(") && !code.contains(".await"));
+    let reverts = files_with(|code| {
+        code.contains(".revert(") && !code.contains(".await") && !code.contains("--revert")
+    });
     assert_eq!(reverts, ["cluster/objects/hold_record", "hold/marks", "hold/workload"]);
 
     // `data/cleanup` passes its PVCs to `data/disposal`, and a drill asks it before it deletes a namespace.

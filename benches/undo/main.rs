@@ -14,7 +14,12 @@ mod breaker;
 mod changes;
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../../tests/e2e/support/s3/mod.rs"]
+mod s3;
 mod timeline;
+#[path = "../../tests/tools/mod.rs"]
+mod tools;
+mod typed;
 use common::fleet::{
     NO_BACKUPS, back_up, create_fleet, create_secret, name, until_ready, until_settled,
 };
@@ -44,6 +49,15 @@ struct Args {
     /// Instead, measure what the recording of a rollout costs, and undo it.
     #[arg(long, conflicts_with_all = ["breaker", "overhead"])]
     changes: bool,
+    /// Instead, time the commands that a person types, with a delay for the store and the API server.
+    #[arg(long, conflicts_with_all = ["breaker", "overhead", "changes"])]
+    typed: bool,
+    /// The milliseconds that each answer of the store takes.
+    #[arg(long, default_value_t = 100, requires = "typed")]
+    store_delay: u64,
+    /// The milliseconds that each answer of the API server to the operator takes.
+    #[arg(long, default_value_t = 0, requires = "typed")]
+    api_delay: u64,
     /// Operator binary, to measure another build.
     #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
     operator: PathBuf,
@@ -61,6 +75,11 @@ async fn main() -> Result<()> {
     if args.changes {
         return changes::rollouts(&args.operator, args.sites, args.rounds).await;
     }
+    if args.typed {
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        let [store, api] = [args.store_delay, args.api_delay].map(Duration::from_millis);
+        return typed::measure(&args.operator, args.sites, typed::Delays { store, api }).await;
+    }
     if args.overhead {
         return breaker::overhead(&args.operator).await;
     }
@@ -74,6 +93,13 @@ async fn main() -> Result<()> {
 }
 
 async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
+    let sandbox = prepare(binary, sites, objects).await?;
+    let operator = sandbox.start_operator(&[]).await?;
+    until_ready(&sandbox.admin(), sites).await?;
+    Ok((sandbox, operator))
+}
+
+async fn prepare(binary: &Path, sites: usize, objects: usize) -> Result<Sandbox> {
     let sandbox = Sandbox::start(Options::new(binary)).await?;
     sandbox.install().await?;
     sandbox.keep_backups_for_a_year().await?;
@@ -82,9 +108,7 @@ async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, 
     patch(&sandbox.admin(), format!("{REPRIEVE}/deletionpolicies/default"), alert).await?;
     create_fleet(&sandbox.admin(), sites, objects, NO_BACKUPS).await?;
     until_settled(&sandbox.admin(), sites).await?;
-    let operator = sandbox.start_operator(&[]).await?;
-    until_ready(&sandbox.admin(), sites).await?;
-    Ok((sandbox, operator))
+    Ok(sandbox)
 }
 
 async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {

@@ -37,7 +37,7 @@ pub async fn by_id(client: &Client, spec: &Value) -> Result<Value> {
     let (entries, _) = timeline(client, spec["source"]["recycleBin"].clone()).await?;
     let ids =
         Vec::from_iter(entries.iter().filter(|it| it["manager"].is_null()).map(|it| &it["id"]));
-    Ok(json!({"restart": true, "source": {"recycleBin": {"entries": ids}}}))
+    Ok(json!({"source": {"recycleBin": {"entries": ids}}}))
 }
 
 async fn roll_out(client: &Client, sites: usize, version: i64) -> Result<()> {

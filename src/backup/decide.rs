@@ -549,9 +549,9 @@ fn not_succeeded(
 ) -> Decision {
     let mut status = status_of(facts);
     status.conditions.unset(ConditionType::Queued);
-    // Emit an event only when the message changes, not on every attempt.
+    // Emit an event only when the reason changes, not on every attempt.
     let previous = status.conditions.get(ConditionType::Succeeded);
-    let is_repeat = previous.is_some_and(|condition| condition.message == message);
+    let is_repeat = previous.is_some_and(|condition| condition.reason == reason.as_str());
     set(&mut status, ConditionType::Reconciling, true, reason, &message, now);
     set(&mut status, ConditionType::Succeeded, false, reason, &message, now);
     let events = if is_repeat { vec![] } else { vec![EventRecord::warning(reason, message)] };

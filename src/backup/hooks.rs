@@ -121,6 +121,7 @@ async fn advance(
         let (record, event) = match (turn(hooks, &records), &skip_reason) {
             (Turn::Current(hook, None), Some(why)) => {
                 let skipped = HookStatus {
+                    stays_suspended: false,
                     name: hook.name.clone(),
                     state: HookState::Skipped,
                     job: None,

@@ -158,7 +158,6 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             include: None,
             exclude: None,
             revert: false,
-            restart: false,
             replace: false,
             dry_run: false,
             report: None,

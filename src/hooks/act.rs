@@ -123,12 +123,6 @@ pub async fn step(run: &Run<'_>, records: &[HookStatus], now: Time) -> Result<Pr
     }
 }
 
-/// Returns whether the status records that the API server refused to resume the Job.
-fn is_refusal(record: &HookStatus) -> bool {
-    let message = record.message.as_deref().unwrap_or_default();
-    message.starts_with(SUSPENDED)
-}
-
 struct HookRunner<'a> {
     run: &'a Run<'a>,
     hook: &'a Hook,
@@ -167,9 +161,12 @@ impl HookRunner<'_> {
         let problem = job::pod_problem(&self.pods().await?);
         match self.record {
             Some(record)
-                if problem != record.message && (problem.is_some() || is_refusal(record)) =>
+                if problem != record.message && (problem.is_some() || record.stays_suspended) =>
             {
-                Ok(Progress::Record(HookStatus { message: problem, ..record.clone() }, None))
+                Ok(Progress::Record(
+                    HookStatus { message: problem, stays_suspended: false, ..record.clone() },
+                    None,
+                ))
             }
             _ => Ok(self.waiting()),
         }
@@ -221,6 +218,7 @@ impl HookRunner<'_> {
     fn status(&self, state: HookState, message: Option<String>) -> HookStatus {
         let old = self.record;
         HookStatus {
+            stays_suspended: false,
             name: self.hook.name.clone(),
             state,
             job: Some(format!("{}/{}", self.run.namespace, self.name())),
@@ -259,10 +257,11 @@ impl HookRunner<'_> {
     fn not_resumed(&self, why: &str) -> Progress {
         match self.record {
             // Report only the first refusal, because its text may differ on each attempt.
-            Some(record) if !is_refusal(record) => {
+            Some(record) if !record.stays_suspended => {
                 let why: String =
                     format!("{SUSPENDED}: {why}").chars().take(MAX_MESSAGE_CHARS).collect();
-                let record = HookStatus { message: Some(why), ..record.clone() };
+                let record =
+                    HookStatus { message: Some(why), stays_suspended: true, ..record.clone() };
                 let event = EventRecord::warning(Reason::HookRefused, describe_hook(&record));
                 Progress::Record(record, Some(event))
             }
@@ -412,20 +411,4 @@ pub async fn check(
         }
     }
     Ok(rejected)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn recognizes_a_refusal_recorded_by_this_or_the_previous_release() {
-        let is_refusal = |message: Option<&str>| {
-            let record = json!({"name": "dump", "state": "Running", "message": message});
-            is_refusal(&serde_json::from_value(record).unwrap())
-        };
-        assert!(is_refusal(Some(&format!("{SUSPENDED}: denied"))));
-        assert!(!is_refusal(Some("container main of Pod p is waiting: ImagePullBackOff")));
-        assert!(!is_refusal(None));
-    }
 }

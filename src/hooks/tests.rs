@@ -19,6 +19,7 @@ fn hook(name: &str, rest: Value) -> Hook {
 
 fn record(name: &str, state: HookState) -> HookStatus {
     HookStatus {
+        stays_suspended: false,
         name: name.to_owned(),
         state,
         job: None,

@@ -11,7 +11,7 @@ use crate::cluster::objects::gaps::{CREATION_LOST, Coverage, Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::BUSY_SECONDS;
 use crate::cluster::{self, Context};
-use crate::kinds::{SiteHistory, Time};
+use crate::kinds::{PolicyPeriod, SiteHistory, Time};
 use crate::store::journal::{BUSY, BinFile, CHANGES, CREATIONS, JOURNAL, REPAIRS, REVERSAL};
 use crate::store::{Expected, Identity, Store, StoreError, emptied, layout};
 
@@ -92,6 +92,8 @@ pub struct Journal {
     store: Store,
     site: Identity,
     policy: String,
+    /// Empty if the Site's earlier policies do not matter.
+    policies: Vec<PolicyPeriod>,
     coverage: Option<Arc<Coverage>>,
     now: Time,
     files: Vec<BinFile>,
@@ -112,6 +114,7 @@ impl Journal {
             store: store.clone(),
             site: site.clone(),
             policy: policy.to_owned(),
+            policies: vec![],
             max_versions: None,
             coverage,
             now,
@@ -134,6 +137,10 @@ impl Journal {
     pub fn of_history(mut self, history: &SiteHistory) -> Self {
         self.files.retain(|it| history.owns(it.time));
         self
+    }
+
+    pub fn with_policies(self, policies: Vec<PolicyPeriod>) -> Self {
+        Self { policies, ..self }
     }
 
     /// Returns the journal of this Site object, and that of earlier ones with its ID.
@@ -246,12 +253,19 @@ impl Journal {
             return vec![Gap { fault: Fault::StalledWriter, ..Gap::new(since, self.now, STALLED) }];
         };
 
-        let mut gaps = match events {
-            Events::Deletions => coverage.gaps_of(&self.site.name, &self.policy, since, self.now),
+        let under = |policy: &str| match events {
+            Events::Deletions => coverage.gaps_of(&self.site.name, policy, since, self.now),
             Events::Changes | Events::Creations => {
-                coverage.change_gaps_of(&self.site.name, &self.policy, since, self.now)
+                coverage.change_gaps_of(&self.site.name, policy, since, self.now)
             }
         };
+        let mut gaps = under(&self.policy);
+        for PolicyPeriod { name, until_time } in &self.policies {
+            let Some(end) = until_time.filter(|it| *it >= since) else { continue };
+            let mut former = under(name);
+            former.retain(|it| !gaps.contains(it));
+            gaps.extend(coverage.of_former_policy(name, former, since, end));
+        }
         gaps.retain(|gap| events == Events::Creations || gap.cause != CREATION_LOST);
         gaps.retain(|gap| until.is_none_or(|until| gap.from <= until));
         gaps

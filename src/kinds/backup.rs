@@ -10,7 +10,7 @@ use super::hook::HookStatus;
 use super::names;
 use super::nullable;
 use super::reason::Reason;
-use super::restore::command::{Command, PLUGIN};
+use super::restore::command::PLUGIN;
 use super::snapshots::SnapshotStatus;
 use super::time::Time;
 
@@ -357,24 +357,16 @@ pub struct HeldBackup {
     pub objects: i64,
     /// Why the backup is held: `ObjectsLost`, `VolumeLost` or `RestoreIncomplete`.
     pub reason: String,
-    /// A description of what the later backup lacks.
+    /// What the later backup lacks, and the command that brings it back.
     pub message: String,
 }
 
 impl HeldBackup {
     /// Describes the loss, with the commands that restore and release the backup.
-    pub fn describe(&self, site_id: &str) -> String {
-        let Self { name, time, message, .. } = self;
-        // The message of a hold from an earlier release has no command.
-        let repair = match message.contains(PLUGIN) {
-            true => String::new(),
-            false => format!(
-                ". To restore it, run `{}`",
-                Command::Restore { id: site_id, at: Some(*time) }
-            ),
-        };
+    pub fn describe(&self) -> String {
+        let Self { name, message, .. } = self;
         format!(
-            "{message}{repair}. The backup {name} does not expire. To let it expire: {PLUGIN} backup release {name}"
+            "{message}. The backup {name} does not expire. To let it expire: {PLUGIN} backup release {name}"
         )
     }
 

@@ -157,6 +157,12 @@ pub trait Conditions {
     /// condition as `False`.
     fn unset(&mut self, type_: ConditionType);
 
+    /// Whether the condition already has this reason, for this generation of the spec.
+    fn reports(&self, type_: ConditionType, reason: Reason, generation: Option<i64>) -> bool {
+        self.get(type_)
+            .is_some_and(|it| it.reason == reason.as_str() && it.observed_generation == generation)
+    }
+
     /// Sets an abnormal-true condition to `True` with this reason and message, or removes it.
     fn set_abnormal(
         &mut self,

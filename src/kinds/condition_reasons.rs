@@ -114,16 +114,16 @@ conditions! {
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
-            BackingUp DryRun DryRunFailed VolumeRestored;
+            BackingUp DryRun DryRunFailed VolumeRestored PlanChanged TenantDown;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
-            ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
+            ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted PlanChanged TenantDown;
         Reconciled: ReconcileFailed;
     }
     "RestoreDrill" {

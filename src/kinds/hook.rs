@@ -181,6 +181,9 @@ pub struct HookStatus {
     /// A human-readable description of the outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// True while the API server refuses to resume the Job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stays_suspended: bool,
 }
 
 /// The state of a hook.

@@ -75,7 +75,7 @@ pub use restore::claims::{ClaimResult, ClaimSource, VolumeRestore};
 pub(crate) use restore::command::{Command, UndoFlags};
 pub use restore::data::{
     DataSource, RestoreData, Rollback, RollbackClaim, RollbackPrimary, RollbackStage,
-    RollbackState, RollbackStateObject, RollbackStatus, RollbackVolume,
+    RollbackState, RollbackStateObject, RollbackStatus, RollbackVolume, RollbackWait,
 };
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
@@ -91,7 +91,7 @@ pub use restore::health::{
 };
 pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
-    VerifiedSite,
+    Subject, VerifiedSite,
 };
 pub use restore::timeline::{
     ChangedValue, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap,
@@ -106,8 +106,8 @@ pub use serving::{Outage, Reach, Serving, TenantAlert};
 pub(crate) use site::default_keep_seconds;
 pub use site::{
     BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,
-    RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,
-    UnexpectedDelete,
+    PolicyPeriod, RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule,
+    Tenant, UnexpectedDelete,
 };
 pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
 pub use time::Time;

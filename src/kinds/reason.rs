@@ -243,7 +243,7 @@ reasons! {
     /// An ID matches more than one entity.
     AmbiguousId: Some(
         "For a DeletionRequest, resolve the duplicate as described for `DuplicateId`. A Restore \
-         uses the newest backup. To choose another one, use `source.backupRefs`."
+         uses the newest backup. To choose another one, use `source.backupRefs` (`restore backup NAME`)."
     ),
     /// An entity is in another open request.
     InOtherRequest: Some(
@@ -291,20 +291,20 @@ reasons! {
     /// The request has more entities than a hard limit allows.
     BlastRadiusExceeded: Some(
         "Split the request. If it exceeds only its own limit, create it again with a larger \
-         `spec.maxEntities`."
+         `spec.maxEntities` (`--max-entities`)."
     ),
     /// The request needs an override. It has more entities than the default limit, an unprotected
     /// volume, external data that cannot be retained, or a server that the rest of the cluster
     /// depends on.
     OverrideRequired: Some(
         "Split the request, or protect the resource named in the message. Alternatively, create \
-         the request again with `spec.override.justification`, which requires more approvals."
+         the request again with `spec.override.justification` (`--override`), which requires more approvals."
     ),
     /// The request has an override that it does not need.
-    OverrideNotNeeded: Some("Create the request again without `spec.override`."),
+    OverrideNotNeeded: Some("Create the request again without `spec.override` (`--override`)."),
     /// The requested retention window is outside the policy's bounds.
     RetentionOutOfBounds: Some(
-        "Create the request again with a `spec.retentionSeconds` value that the policy allows, or \
+        "Create the request again with a `spec.retentionSeconds` (`--retention-seconds`) that the policy allows, or \
          omit it to use the policy's default."
     ),
     /// Recent purges across all requests have reached the rolling limit.
@@ -359,7 +359,7 @@ reasons! {
     PlanChanged: Some(
         "Before the quorum is reached, review and approve the new plan. After that, the request \
          ends and releases every entity that still exists. Check what changed, then create a new \
-         request."
+         request. For a Restore, make a new dry run, and confirm its plan."
     ),
 
     // Gate 5, backup.
@@ -428,7 +428,7 @@ reasons! {
     /// An unexpected alert is firing.
     UnexpectedAlert: Some(
         "Investigate the alert first. If the deletion itself triggers it, create the request \
-         again and list the alert with `spec.expectedAlerts`."
+         again and list the alert with `spec.expectedAlerts` (`--expect-alert`)."
     ),
     /// Alertmanager does not respond.
     AlertSourceDown: Some(
@@ -474,7 +474,7 @@ reasons! {
     CancelledByAlert: Some(
         "Check whether the deletion affected something that it should not have. A Restore \
          recovers purged entities. If the alert is harmless, create the request again and list \
-         the alert with `spec.expectedAlerts`."
+         the alert with `spec.expectedAlerts` (`--expect-alert`)."
     ),
     /// The request was deleted, which cancels it.
     RequestDeleted: Some(
@@ -629,7 +629,7 @@ reasons! {
     /// The Backup does not exist.
     BackupNotFound: Some(
         "List the Backups with `kubectl get backups`. To restore a backup that exists only in the \
-         backup store, use `source.sites.ids`."
+         backup store, use `source.sites.ids` (`restore site ID`)."
     ),
     /// The Backup is not verified.
     BackupNotVerified: Some("Use another Backup. `kubectl get backups` shows which are verified."),
@@ -641,10 +641,10 @@ reasons! {
     ),
     /// The ID has no backup from the requested time or earlier.
     NoBackupSoEarly: Some(
-        "Create a new Restore with a later `atTime` value. The message gives the oldest backup."
+        "Create a new Restore with a later `atTime` (`--at`). The message gives the oldest backup."
     ),
     /// The requested time is in the future.
-    TimeNotCome: Some("Create a new Restore with an `atTime` or `sinceTime` in the past. Check the time zone: a time \
+    TimeNotCome: Some("Create a new Restore with an `atTime` (`--at`) or `sinceTime` (`--since`) in the past. Check the time zone: a time \
          that ends in `Z` is UTC."),
     /// A catalogue entry cannot be used, because it is corrupt, unsigned or signed with an
     /// untrusted key.
@@ -660,7 +660,7 @@ reasons! {
     /// A DeletionRequest purged the entity, so the Restore skipped it.
     PurgedOnPurpose: Some(
         "No action is needed if it should stay deleted. To restore it, use \
-         `source.deletionRequestRef`. If its ID is in use again, see docs/reference/recovery.md#reused-ids."
+         `source.deletionRequestRef` (`restore request NAME`). If its ID is in use again, see docs/reference/recovery.md#reused-ids."
     ),
     /// The entity was restored.
     Restored: None,
@@ -927,7 +927,7 @@ reasons! {
     /// The replicas of a database have data from another moment than their primary.
     ReplicasMayDiverge: Some("Rebuild each replica with the command in the message."),
     /// Pods still hold the value of a reverted Secret or ConfigMap, or the token of a deleted ServiceAccount.
-    RestartNeeded: Some("Run the command in the message. With `--restart`, a restore or an undo does that itself."),
+    RestartNeeded: Some("Run the command of the entry. A recovery restarts only what has a rolling restart."),
     /// A workload was restarted, so that its Pods read the restored objects.
     Restarted: None,
     /// A name was deleted more than once in the period of an undo, which has chosen its first version.

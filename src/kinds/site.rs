@@ -316,6 +316,9 @@ pub struct SiteStatus {
     /// A one-word summary for display. Automation should read the conditions instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<SiteState>,
+    /// When the Site retires. Set together with the condition `Retiring`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retire_time: Option<Time>,
     /// The conditions of the Site: `Ready`, `Serving`, `Reconciling`, `Stalled` and `BackupCurrent`.
     /// `LossDetected` is present while a backup is held, and `DataRestored` while volume data is
     /// missing. `BackupScheduled`, `HooksValid` and `ContactsValid` report on the Site's schedule,
@@ -351,6 +354,9 @@ pub struct SiteStatus {
     /// the data or accepts its loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_volumes: Vec<RestoredVolume>,
+    /// The PersistentVolumes of the deleted PVCs in the recycle bin, at most the newest 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub binned_volumes: Vec<String>,
     /// The newest 20 backups that do not expire until a user releases them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_backups: Vec<HeldBackup>,
@@ -388,6 +394,21 @@ pub struct SiteStatus {
     /// The part of the ID's past that is the Site's own. It matters only if the ID was used before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<SiteHistory>,
+    /// The Site's last 10 DeletionPolicies, oldest first. The journal covers each period only as far as its
+    /// policy did.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<PolicyPeriod>,
+}
+
+/// A DeletionPolicy that a Site has had.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PolicyPeriod {
+    /// The name of the policy.
+    pub name: String,
+    /// When the Site moved to another one. Unset for the current policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_time: Option<Time>,
 }
 
 /// A one-word summary of the state of a Site.
@@ -592,10 +613,24 @@ impl Site {
         self.status.as_ref().and_then(|it| it.history.as_ref()).unwrap_or(SiteHistory::UNBROKEN)
     }
 
+    /// Returns `status.policies`, including a move that the status does not have yet.
+    pub fn policies(&self, now: Time) -> Vec<PolicyPeriod> {
+        const KEPT: usize = 10;
+        let mut all = self.status.as_ref().map(|it| it.policies.clone()).unwrap_or_default();
+        let name = &self.spec.policy_ref.name;
+        if all.last().is_some_and(|it| it.name == *name) {
+            return all;
+        }
+
+        all.iter_mut().for_each(|it| _ = it.until_time.get_or_insert(now));
+        all.push(PolicyPeriod { name: name.clone(), until_time: None });
+        all.split_off(all.len().saturating_sub(KEPT))
+    }
+
     /// Describes a held backup. That of an earlier Site with the ID gets no command to restore it.
     pub fn describe_held(&self, held: &HeldBackup) -> String {
         match self.history().owns(held.time) {
-            true => held.describe(&self.spec.id),
+            true => held.describe(),
             false => format!(
                 "the backup {0} of an earlier Site with this ID does not expire. To let it expire: \
                  kubectl reprieve backup release {0}",

@@ -11,8 +11,7 @@ use serde_json::{Value, json};
 use super::output::{is_for_programs, is_wide, print_value, say, show};
 use super::restore_object::{create, selectors};
 use super::session::Session;
-use super::view::advice::with_flags;
-use super::view::{fleet_plan, recovery, report, undo};
+use super::view::{recovery_plan, report};
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm};
 use crate::cli::times;
@@ -107,7 +106,6 @@ pub async fn review_fleet(session: &Session, spec: Value) -> Result<Consent> {
 }
 
 pub async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<RestoreStatus> {
-    let is_fleet = spec["source"]["store"].is_string();
     let status = match run(session, spec).await {
         Err(error) if !is_all && !error.is::<Interrupted>() => {
             return Err(error
@@ -116,38 +114,16 @@ pub async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<Restor
         status => status?,
     };
     if !print_value(&status)? {
-        show_plan(session, &status, is_fleet);
+        show!("{}", recovery_plan::render(&status, is_wide(), &session.reader));
     }
     Ok(status)
-}
-
-fn show_plan(session: &Session, status: &RestoreStatus, is_fleet: bool) {
-    let reader = &session.reader;
-    let report = status.report.clone().unwrap_or_default();
-    show!("{}", report::impact(report.interrupted_sites, report.reduced_sites));
-
-    // An earlier operator does not sum up its plan.
-    if let Some(sites) = report.sites.as_ref().filter(|_| !is_wide()) {
-        show!("{}", recovery::plan(status, sites, reader));
-        return;
-    }
-    if let Some(plan) = &status.undo {
-        let render = if is_fleet { fleet_plan::render } else { undo::plan };
-        show!("{}", render(plan, status, reader));
-        return;
-    }
-
-    show!("{}{}", report::volumes(&status.volumes, reader), report::preview(&report, reader));
-    for it in status.failures.iter().chain(&status.notices) {
-        say!("{}", format!("{}: {}", it.site, with_flags(&it.message)).trim_start_matches(": "));
-    }
 }
 
 /// Returns the report for a spec with `report`, or its failure as an error.
 pub async fn report(session: &Session, spec: Value) -> Result<DryRunReport> {
     let status = run(session, spec).await?;
     match status.failures.first() {
-        Some(failure) => bail!("{}", with_flags(&failure.message)),
+        Some(failure) => bail!("{}", failure.in_words()),
         None => Ok(status.report.unwrap_or_default()),
     }
 }

@@ -362,24 +362,6 @@ mod tests {
         }
         Cli::try_parse_from(["plugin", "request", "--reason", "r", "site", "a", "b"]).unwrap();
     }
-
-    #[test]
-    fn advice_names_flags_that_exist() {
-        for (command, field, value) in [
-            ("plan", "spec.maxEntities", "=1"),
-            ("plan", "spec.override.justification", "=why"),
-            ("plan", "spec.retentionSeconds", "=60"),
-            ("plan", "spec.expectedAlerts", "=SiteDown"),
-            ("restore", "includePurged: true", ""),
-            ("restore", "acceptDataLoss: true", ""),
-            ("restore", "runHooks: true", ""),
-            ("restore", "atTime", "=2026-11-20T06:00:00Z"),
-        ] {
-            let flag = view::advice::with_flags(field) + value;
-            assert!(flag.starts_with("--"), "{flag}");
-            Cli::try_parse_from(["plugin", command, "site", "a", flag.as_str()]).unwrap();
-        }
-    }
 }
 
 #[cfg(test)]

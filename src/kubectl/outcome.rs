@@ -7,9 +7,8 @@ use anyhow::Result;
 use kube::ResourceExt as _;
 
 use super::Exit;
-use super::output::{is_wide, say, show};
+use super::output::{is_for_programs, is_wide, print, say, show};
 use super::session::Session;
-use super::view::advice::with_flags;
 use super::view::overview::progress;
 use super::view::recovery::{self, Recovered};
 use super::view::report;
@@ -19,6 +18,15 @@ use crate::kinds::{ConditionType, Conditions as _, Restore, RestoreStatus, Site}
 
 /// The shortest time between two lines of progress, unless the output is wide.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Waits for a Restore that was just created or confirmed, unless `no_wait` is set. A program gets the object as it then is.
+pub async fn conclude(session: &Session, name: &str, no_wait: bool) -> Result<Exit> {
+    let exit = if no_wait { Exit::Success } else { follow(session, name).await? };
+    if is_for_programs() {
+        print(&[session.wait_until(name, Duration::ZERO, |_: &Restore| true).await?])?;
+    }
+    Ok(exit)
+}
 
 /// Prints the progress until the Restore ends. An interrupt does not stop the Restore.
 pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
@@ -110,18 +118,18 @@ pub fn describe_result(status: &RestoreStatus) -> String {
     for entry in status.failures.iter().chain(&status.notices) {
         let subject = [Some(&entry.site), entry.object.as_ref()].into_iter().flatten();
         let subject: Vec<&str> = subject.map(String::as_str).filter(|s| !s.is_empty()).collect();
-        // The summary quotes the first failure, so a single failure would be printed twice.
-        let is_in_summary = summary.is_some_and(|summary| {
-            summary.message.contains(&entry.message)
-                && subject.iter().all(|part| summary.message.contains(part))
-        });
-        if !(is_in_summary && status.failures.len() == 1) {
-            text += format!("{}: {}\n", subject.join(" "), with_flags(&entry.message))
-                .trim_start_matches(": ");
-        }
+        text += format!("{}: {}\n", subject.join(" "), entry.in_words()).trim_start_matches(": ");
     }
-    if let Some(summary) = summary {
-        text += &format!("{}: {}\n", summary.reason, with_flags(&summary.message));
+    // The summary of a Restore with failures quotes the first one.
+    let counts =
+        status.sites.as_ref().filter(|_| !status.failures.is_empty() && status.rollback.is_none());
+    if let Some((summary, counts)) = summary.zip(counts) {
+        text += &format!(
+            "{}: {} of {} sites verified, {} failed\n",
+            summary.reason, counts.verified, counts.total, counts.failed
+        );
+    } else if let Some(summary) = summary {
+        text += &format!("{}: {}\n", summary.reason, summary.message);
     }
     text
 }
@@ -133,10 +141,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_a_single_failure_once_and_with_flags() {
+    fn prints_a_single_failure_once() {
         let cause = "purged; set includePurged: true";
         let status = serde_json::from_value(json!({
             "failures": [{"site": "acme", "reason": "PurgedOnPurpose", "message": cause}],
+            "sites": {"total": 1, "queued": 0, "restoring": 0, "verified": 0, "failed": 1},
             "notices": [{"site": "globex", "reason": "Reassigned", "message": "10.0.0.7"}],
             "conditions": [{
                 "type": "Succeeded", "status": "False", "reason": "PartiallyFailed",
@@ -144,7 +153,7 @@ mod tests {
             }],
         }));
         let text = describe_result(&status.unwrap());
-        assert_eq!(text.matches("--include-purged").count(), 1, "{text}");
-        assert!(text.contains("globex: 10.0.0.7") && !text.contains("includePurged"), "{text}");
+        assert_eq!(text.matches("includePurged").count(), 1, "{text}");
+        assert!(text.contains("globex: 10.0.0.7"), "{text}");
     }
 }

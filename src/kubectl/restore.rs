@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::dry_run::Consent;
 use super::ids::{Selection, Table};
-use super::outcome::follow;
-use super::output::{is_for_programs, print, say};
+use super::outcome::conclude;
+use super::output::{is_for_programs, say};
 use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::{Exit, dry_run, kinds};
@@ -70,9 +70,6 @@ pub struct Args {
     /// first.
     #[arg(long, requires = "object")]
     revert: bool,
-    /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
-    #[arg(long)]
-    restart: bool,
     /// If a lost tenant was deployed again first, give its PVCs the data of the backup, and its Secrets
     /// their values. The replaced volumes and values are kept. `restore all` asks for this instead. With
     /// --at, also replace a lost Site that has just come back from a later backup.
@@ -107,7 +104,7 @@ pub struct Args {
     /// Name of the Restore. Default: a generated name that starts with `restore-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not wait for the restore to finish. With -o json, yaml or name, the command never waits.
+    /// Do not wait for the restore to finish.
     #[arg(long)]
     no_wait: bool,
 }
@@ -200,9 +197,6 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     if args.on_conflict == "skip" {
         restore["spec"]["onConflict"] = json!(OnConflict::Skip);
     }
-    if args.restart {
-        restore["spec"]["restart"] = json!(true);
-    }
     let asks = !args.yes && is_interactive() && !is_for_programs();
     let is_fleet = args.source == Source::All;
     restore["spec"]["replace"] =
@@ -229,12 +223,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
 /// Creates a Restore, and shows its progress unless `no_wait` is set.
 pub async fn start(session: &Session, restore: serde_json::Value, no_wait: bool) -> Result<Exit> {
     let created = create(session, restore).await?;
-    if print(std::slice::from_ref(&created))? {
-        return Ok(Exit::Success);
-    }
     let name = created.name_any();
     say!("restore/{name} created");
-    if no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
+    conclude(session, &name, no_wait).await
 }
 
 impl Args {

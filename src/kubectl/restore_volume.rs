@@ -1,16 +1,12 @@
 //! The `restore-volume` command: creates a Restore with `spec.volume`, and shows its progress.
 
 use anyhow::{Result, bail};
-use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::outcome::follow;
-use super::output::{print, say};
 use super::restore::DataArgs;
-use super::restore_object::create;
 use super::rollback::{claim, source};
 use super::session::Session;
-use super::{Exit, dry_run, kinds};
+use super::{Exit, dry_run, kinds, restore};
 use crate::cli::times;
 use crate::kinds::{Backup, Time, names};
 
@@ -44,7 +40,7 @@ pub struct Args {
     /// Show where the data would come from, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not wait for the restore to finish. With -o, the command never waits.
+    /// Do not wait for the restore to finish.
     #[arg(long)]
     no_wait: bool,
 }
@@ -77,10 +73,5 @@ pub async fn restore_volume(session: &Session, args: &Args) -> Result<Exit> {
     }
     let metadata = json!({ "generateName": "restore-volume-" });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
-    let created = create(session, manifest).await?;
-    if print(std::slice::from_ref(&created))? {
-        return Ok(Exit::Success);
-    }
-    say!("restore/{} created", created.name_any());
-    if args.no_wait { Ok(Exit::Success) } else { follow(session, &created.name_any()).await }
+    restore::start(session, manifest, args.no_wait).await
 }

@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
-use super::outcome::{describe_result, follow, report_result};
+use super::outcome::{conclude, describe_result, report_result};
 use super::output::{print, say, show};
 use super::restore::DataArgs;
 use super::restore_object::create;
@@ -128,9 +128,7 @@ pub async fn run(
         return Ok(exit);
     }
     say!("restore/{name} confirmed");
-    let exit = if args.no_wait { Exit::Success } else { follow(session, &name).await? };
-    print(&[session.wait_until(&name, Duration::ZERO, |_: &Restore| true).await?])?;
-    Ok(exit)
+    conclude(session, &name, args.no_wait).await
 }
 
 /// Returns the `spec.source` for one backup of a Site.
@@ -279,7 +277,7 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
     };
     format!(
         "{}Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n{undo}",
-        super::view::report::impact(plan.interrupts.into(), 0),
+        super::view::recovery_plan::impact(plan.interrupts.into(), 0),
         plan.site,
         quoted(&plan.site_id, 60)
     )

@@ -13,7 +13,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::MANAGER;
-use super::view::advice::with_flags;
 use super::view::health::Operator;
 use super::view::reader::Reader;
 use crate::cli::kubeconfig::Connection;
@@ -162,7 +161,7 @@ pub fn with_advice<T>(result: Result<T, Error>) -> Result<T> {
             "{text}. An administrator can grant the permission with: kubectl create \
              clusterrolebinding NAME --clusterrole={role} --user={user}"
         ),
-        _ => anyhow!("{}", with_flags(&text)),
+        _ => anyhow!("{text}"),
     })
 }
 

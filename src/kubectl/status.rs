@@ -18,7 +18,6 @@ use serde_json::{Value, json};
 
 use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
-use super::view::advice::with_flags;
 use super::view::bin::Kept;
 use super::view::overview::{Facts, overview};
 use super::view::tenants;
@@ -216,7 +215,7 @@ async fn observe(session: &Session) -> Result<Facts> {
 /// Returns the request's status message, with flags in place of API fields.
 pub fn message(request: &DeletionRequest) -> String {
     let status = request.status.as_ref();
-    with_flags(status.and_then(|status| status.message.as_deref()).unwrap_or("no plan yet"))
+    status.and_then(|status| status.message.as_deref()).unwrap_or("no plan yet").to_owned()
 }
 
 /// Prints each status message until the request ends. An interrupt does not affect the request.

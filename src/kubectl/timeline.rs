@@ -5,7 +5,6 @@ use serde_json::json;
 
 use super::output::{is_html, is_wide, print_value, show};
 use super::session::Session;
-use super::view::advice::with_flags;
 use super::view::timeline::{page, text};
 use super::{Exit, dry_run, kinds};
 use crate::cli::times;
@@ -50,7 +49,7 @@ pub async fn timeline(session: &Session, args: &Args) -> Result<Exit> {
 
 pub fn timeline_in(status: &RestoreStatus) -> Result<&Timeline> {
     let cause = || match status.failures.first() {
-        Some(failure) => with_flags(&failure.message),
+        Some(failure) => failure.in_words(),
         None => "the operator has reported no timeline".to_owned(),
     };
     status.undo.as_ref().and_then(|it| it.timeline.as_ref()).with_context(cause)

@@ -48,13 +48,6 @@ pub struct Args {
     /// Overwrite the deleted objects that were recreated with other values. The Site is backed up first.
     #[arg(long)]
     revert: bool,
-    /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
-    /// With IDs, this is the default.
-    #[arg(long)]
-    restart: bool,
-    /// Restart no workload.
-    #[arg(long, conflicts_with = "restart")]
-    no_restart: bool,
     /// Create a PVC empty if neither the recycle bin nor a backup has its data.
     #[arg(long)]
     accept_data_loss: bool,
@@ -70,7 +63,7 @@ pub struct Args {
     /// Name of the Restore. Default: a generated name that starts with `undo-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not wait for the undo to finish. With -o json, yaml or name, the command never waits.
+    /// Do not wait for the undo to finish.
     #[arg(long)]
     no_wait: bool,
 }
@@ -102,7 +95,6 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
         "revert": args.revert,
-        "restart": (args.restart || has_entries && !args.no_restart).then_some(true),
         "acceptDataLoss": args.accept_data_loss,
         "data": args.skip_safety_backup.then(|| json!({ "skipSafetyBackup": true })),
     });

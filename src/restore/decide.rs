@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::estimate::{Estimate, Eta, Milestone};
-use super::job::{SitePhase, SiteReport};
+use super::job::{MAX_MESSAGE_BYTES, SitePhase, SiteReport};
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
 use crate::cluster::EventRecord;
 use crate::kinds::ClaimResult;
-use crate::kinds::format::counted;
+use crate::kinds::format::{counted, displayed};
 use crate::kinds::{
     Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis, ObjectCounts, Reason,
     RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
@@ -123,6 +123,9 @@ pub fn report(
             }
             SitePhase::Failed(failures) => {
                 counts.failed += 1;
+                if failures.iter().any(|it| it.reason == Reason::TenantDown.as_str()) {
+                    status.verified_sites.retain(|known| known.name != site.name);
+                }
                 status.failures.extend(failures.iter().cloned());
             }
         }
@@ -193,7 +196,7 @@ pub fn report(
                 0 => String::new(),
                 n => format!(
                     ", {n} in service with missing objects (fix the errors or list the objects in \
-                     spec.exclude, then create a new Restore)"
+                     spec.exclude or --exclude, then create a new Restore)"
                 ),
             };
             let message = format!("{progress}{lost}{incomplete}: see status.failures; {first}");
@@ -206,6 +209,7 @@ pub fn report(
             notes.push(EventRecord { warning: counts.failed > 0, reason, note: message });
         }
     } else {
+        status.waiting_for = waiting.as_ref().map(|(_, why)| displayed(why, MAX_MESSAGE_BYTES));
         let (reason, message) = match waiting {
             Some((reason, why)) => (reason, format!("{progress}; {why}")),
             None => (Reason::Progressing, progress),
@@ -372,9 +376,10 @@ fn new_failures(old: &RestoreStatus, new: &RestoreStatus) -> Vec<EventRecord> {
 }
 
 fn describe_failure(failure: &RestoreFailure) -> String {
-    let RestoreFailure { site, object, message, .. } = failure;
+    let RestoreFailure { site, object, .. } = failure;
+    let message = failure.in_words();
     match (site.as_str(), object) {
-        ("", None) => message.clone(),
+        ("", None) => message,
         (site, None) => format!("site {site}: {message}"),
         ("", Some(object)) => format!("{object}: {message}"),
         (site, Some(object)) => format!("site {site}, {object}: {message}"),
@@ -402,6 +407,7 @@ fn refused(facts: &Facts, reason: Reason, message: String, now: Time) -> Decisio
     let generation = facts.restore.metadata.generation;
     status.observed_generation = generation;
     status.completion_time = Some(now);
+    status.waiting_for = None;
     forget_estimate(&mut status);
     set_final_conditions(&mut status.conditions, false, reason, &message, generation, now);
     Decision { status, events: vec![EventRecord::warning(reason, message)], requeue: None }
@@ -418,6 +424,7 @@ fn waiting_decision(facts: &Facts, reason: Reason, message: String, now: Time) -
     let mut status = facts.restore.status.clone().unwrap_or_default();
     let generation = facts.restore.metadata.generation;
     status.observed_generation = generation;
+    status.waiting_for = Some(displayed(&message, MAX_MESSAGE_BYTES));
     forget_estimate(&mut status);
     let already = status
         .conditions

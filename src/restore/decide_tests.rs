@@ -104,12 +104,7 @@ fn verified(name: &str) -> SitePhase {
 }
 
 fn failure() -> RestoreFailure {
-    RestoreFailure {
-        site: "b".into(),
-        object: None,
-        reason: Reason::SiteLives.as_str().into(),
-        message: "the Site exists".into(),
-    }
+    crate::restore::job::failure("b", None, Reason::SiteLives, "the Site exists")
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::journal::reversals::Reversal;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{
-    ClaimResult, Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, Time, VerifiedSite,
+    ClaimResult, Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, Subject, Time, VerifiedSite,
 };
 use crate::store::{CataloguedApp, Identity};
 
@@ -154,6 +154,10 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
+    pub fn is_open(&self) -> bool {
+        matches!(self.phase, SitePhase::Queued | SitePhase::Restoring(_))
+    }
+
     /// Adds the reports of failed choices of backups. A failure of a whole Site joins the report that the Site already has,
     /// so that the Site is counted once, and never as verified.
     pub fn add_failed(failed: &[Self], reports: &mut Vec<Self>) {
@@ -225,5 +229,25 @@ pub fn failure(
         object: object.map(|it| displayed(&it, MAX_NAME_BYTES)),
         reason: reason.to_string(),
         message: displayed(&message.into(), limit),
+        subject: None,
+        command: None,
+    }
+}
+
+impl RestoreFailure {
+    pub(crate) fn about(self, key: &ObjectKey) -> Self {
+        let subject = Subject {
+            kind: key.qualified_kind(),
+            namespace: key.namespace.clone(),
+            name: displayed(&key.name, MAX_NAME_BYTES),
+        };
+        Self { subject: Some(subject), ..self }
+    }
+
+    pub(crate) fn is_about(&self, key: &ObjectKey) -> bool {
+        self.subject.as_ref().is_some_and(|it| {
+            (&it.kind, &it.namespace, &it.name)
+                == (&key.qualified_kind(), &key.namespace, &key.name)
+        })
     }
 }

@@ -2,17 +2,19 @@
 //! reads every object back and compares it with the backup.
 //!
 //! This controller must not overwrite or delete existing objects. The exceptions are a confirmed
-//! [`rollback`], which replaces PVCs and keeps their volumes, the planned [`site::overwrite`] of an object,
-//! and an undo that is asked to remove [`site::added`] objects.
+//! [`rollback`], which replaces PVCs and keeps their volumes, and the overwrites and removals
+//! in the [`plan`] of a Site.
 
 mod accident;
 mod action;
 mod archive;
 mod backups;
+mod consent;
 #[cfg(test)]
 pub(crate) mod database_fixtures;
 mod decide;
 mod dry_run;
+mod ending;
 mod estimate;
 #[cfg(test)]
 mod fixtures;
@@ -26,13 +28,16 @@ mod new_claim;
 mod objects;
 mod observe;
 mod orphans;
+mod plan;
 mod registry;
 mod removal;
 mod rollback;
+mod run;
 mod scheduler;
 pub mod serving;
 pub(crate) mod site;
 pub(crate) mod source;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -53,11 +58,13 @@ use self::volume::facts::Options;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
 use crate::data::{self, Movers};
-use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, RestoreStatus, Time};
+use crate::kinds::{ConditionType, Conditions, Reason, Restore, RestoreSpec, Time};
 use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;
+use consent::Writes;
 use decide::{Decision, Step};
+use job::SiteReport;
 use objects::snapshot_contents::Contents;
 use registry::{Reconciler, RunState, RunStates};
 use scheduler::cancellation::Cancellation;
@@ -65,6 +72,7 @@ use scheduler::forecast::{self, Forecast};
 use scheduler::state::{ProgressUpdate, Scheduler};
 use site::context::RestoreContext;
 use site::stage::Stages;
+use source::selection::{SourceError, store_error};
 use source::{Facts, RestoreScope};
 
 /// How long one reconcile may keep starting sites while others could not be prepared.
@@ -95,6 +103,7 @@ pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutd
         runs: RunStates::default(),
         restores: seen,
         volumes: VolumeIndex::default(),
+        plans: Arc::default(),
     };
     let orphans = orphans::run(reconciler.clone(), down.clone());
     let restores = drive("restore", controller, ctx, TIMEOUT, down, move |restore| {
@@ -110,7 +119,12 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
         return Ok(Action::await_change());
     };
     if facts.restore.spec.dry_run {
-        return dry_run::reconcile(reconciler.context(&uid, &facts.restore), facts).await;
+        return Box::pin(dry_run::reconcile(
+            reconciler.context(&uid, &facts.restore),
+            facts,
+            &reconciler.plans,
+        ))
+        .await;
     }
     let idle = history::record(ctx, &reconciler.store, &facts.restore).await;
     if facts.restore.spec.rollback.is_some() || facts.restore.spec.volume.is_some() {
@@ -133,13 +147,19 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     }
     let had_ended = facts.restore.has_ended();
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
-    if !began && !had_ended && !facts.restore.spec.cancel {
-        facts.obstacle =
-            Box::pin(dry_run::check_consent(reconciler.context(&uid, &facts.restore), &facts))
-                .await;
-        if let (None, Some(Ok(choice))) = (&facts.obstacle, &facts.choice) {
-            facts.obstacle = undo::record(ctx, &reconciler.store, &name, choice).await.err();
+    let mut confirmed = None;
+    if !had_ended && !facts.restore.spec.cancel {
+        match Box::pin(reconciler.confirmed(&uid, &facts)).await {
+            Ok(writes) => confirmed = writes,
+            Err(obstacle) => facts.obstacle = Some(obstacle),
         }
+    }
+    if !began
+        && !had_ended
+        && !facts.restore.spec.cancel
+        && let (None, Some(Ok(choice))) = (&facts.obstacle, &facts.choice)
+    {
+        facts.obstacle = undo::record(ctx, &reconciler.store, &name, choice).await.err();
     }
     let decision = match decide::decide(&facts, ctx.now()) {
         Step::Report(decision) => {
@@ -160,7 +180,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
                     "the Backup that the Restore names no longer exists or is no longer verified";
                 orphans::abandon_other_sites(ctx, &name, &scope.jobs, why).await?;
             }
-            let decision = reconciler.resume(&uid, &mut facts, &scope).await?;
+            let decision = reconciler.resume(&uid, &mut facts, &scope, confirmed).await?;
             let Some(decision) = decision else { return Ok(Action::await_change()) };
             if decision.requeue.is_none() {
                 remove_staged_snapshots(ctx, &Owner::restore(&name, &uid)).await;
@@ -198,19 +218,9 @@ fn selection(spec: &RestoreSpec) -> Selection {
     }
 }
 
-/// Whoever sees the end of a Restore also finds its result in the Sites' verdicts.
-async fn await_verdicts(ctx: &Context, restore: &Restore, next: &RestoreStatus) {
-    let has_written = !restore.spec.dry_run && next.start_time.is_some();
-    let is_last = restore.spec.source.drill.is_none() && restore.owner_references().is_empty();
-    if has_written && is_last && next.completion_time.is_some() && !restore.has_ended() {
-        ctx.tenants.settled().await;
-    }
-}
-
 async fn write_decision(ctx: &Context, facts: &mut Facts, decision: &Decision) -> Result<()> {
     let api: Api<Restore> = Api::all(ctx.client.clone());
     let old = facts.restore.status.as_ref();
-    await_verdicts(ctx, &facts.restore, &decision.status).await;
     write_status(&api, &facts.restore, old, &decision.status, false).await?;
     facts.restore.status = Some(decision.status.clone());
     for event in &decision.events {
@@ -251,8 +261,35 @@ impl Reconciler {
             references: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
-            preview_rollback: |context, it| Box::pin(rollback::preview(context, it)),
+            confirmed: None,
         }
+    }
+
+    /// Returns the writes that `spec.confirmPlan` stands for. They are stored before the first write, because
+    /// the plan cannot be made again after that.
+    async fn confirmed(
+        &self,
+        uid: &str,
+        facts: &Facts,
+    ) -> Result<Option<Arc<Writes>>, SourceError> {
+        let Some(digest) = &facts.restore.spec.confirm_plan else { return Ok(None) };
+        let stored = self.store.confirmed_writes(uid).await.map_err(|it| store_error(&it))?;
+        let has_begun = facts.restore.status.as_ref().is_some_and(|it| it.start_time.is_some());
+        if stored.is_some() || has_begun {
+            return Ok(stored.map(Arc::new));
+        }
+
+        let remembered = self.plans.lock().get(digest);
+        let writes = match remembered {
+            Some(writes) => writes,
+            None => Arc::new(dry_run::writes(self.context(uid, &facts.restore), facts).await?),
+        };
+        if writes.digest() != *digest {
+            let why = "it would now write other objects than in the confirmed plan, so nothing was changed. Review the plan again";
+            return Err(SourceError::Refused(Reason::PlanChanged, why.to_owned()));
+        }
+        self.store.record_confirmed_writes(uid, &*writes).await.map_err(|it| store_error(&it))?;
+        Ok(Some(writes))
     }
 
     /// Makes one attempt at every unfinished site, and writes the progress. Returns `None` if the
@@ -262,11 +299,12 @@ impl Reconciler {
         uid: &str,
         facts: &mut Facts,
         scope: &RestoreScope,
+        confirmed: Option<Arc<Writes>>,
     ) -> Result<Option<Decision>> {
         let state = self.run_state(uid, &facts.restore.name_any()).await;
         let mut sites = state.sites.lock().await;
         let sites = &mut *sites;
-        let context = &self.context(uid, &facts.restore);
+        let context = &RestoreContext { confirmed, ..self.context(uid, &facts.restore) };
         let parallelism = usize::try_from(facts.restore.spec.parallelism).unwrap_or(1);
         let mut forecast = state.forecast.lock().await;
         let forecast = match &mut *forecast {
@@ -296,6 +334,10 @@ impl Reconciler {
         let reporter = async {
             while receiver.changed().await.is_ok() {
                 let update = receiver.borrow_and_update().clone();
+                // Only the final report ends the Restore.
+                if !update.reports.iter().any(SiteReport::is_open) {
+                    continue;
+                }
                 facts.policies = [unreadable.clone(), context.policy_notices().await].concat();
                 let started = Instant::now();
                 // A failed update is repeated by the final write or the next reconcile.
@@ -363,7 +405,12 @@ impl Reconciler {
         update: ProgressUpdate,
     ) -> Result<Decision> {
         let mut reports = update.reports;
-        job::SiteReport::add_failed(&scope.failed, &mut reports);
+        SiteReport::add_failed(&scope.failed, &mut reports);
+        if !reports.iter().any(SiteReport::is_open) && !scope.jobs.is_empty() {
+            let since = *state.last_write.lock().get_or_insert(self.ctx.now());
+            tenants::conclude(&self.ctx, &facts.restore, &mut reports, since).await?;
+        }
+
         let decision = decide::report(facts, &reports, update.estimate.as_deref(), self.ctx.now());
         *state.reports.lock() = reports;
         self.update_gauges().await;

@@ -8,6 +8,7 @@ use kube::runtime::reflector::{self, ObjectRef};
 use kube::{Resource, ResourceExt};
 use tokio::sync::Mutex;
 
+use super::consent::Remembered;
 use super::job::{SitePhase, SiteReport};
 use super::metrics::{AtStage, RestoreMetrics, State};
 use super::scheduler::forecast::Forecast;
@@ -15,7 +16,7 @@ use super::scheduler::progress::SitesProgress;
 use crate::cluster::Context;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::data::Movers;
-use crate::kinds::Restore;
+use crate::kinds::{Restore, Time};
 use crate::store::Store;
 
 /// The state of each Restore, by UID. It is only a cache, and can be rebuilt from the cluster.
@@ -28,6 +29,8 @@ pub struct RunState {
     pub reports: Arc<parking_lot::Mutex<Vec<SiteReport>>>,
     /// `None` until the timings of earlier runs have been read.
     pub forecast: Arc<Mutex<Option<Forecast>>>,
+    /// When its last Site had nothing left to write.
+    pub last_write: Arc<parking_lot::Mutex<Option<Time>>>,
 }
 
 #[derive(Clone)]
@@ -37,6 +40,7 @@ pub struct Reconciler {
     pub movers: Option<Movers>,
     pub volumes: VolumeIndex,
     pub runs: RunStates,
+    pub plans: Arc<parking_lot::Mutex<Remembered>>,
     pub restores: reflector::Store<DeserializeGuard<Restore>>,
 }
 

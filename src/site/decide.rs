@@ -47,6 +47,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         return Decision { effects: vec![], status, events: vec![], requeue: Some(WAIT_INTERVAL) };
     }
     status.history = facts.history.clone().or(status.history);
+    status.policies = facts.site.policies(now);
     // Starting empty accepts the loss of the missing volumes too.
     if has_start_empty_annotation(&facts.site)
         && !status.started_empty
@@ -158,6 +159,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         }
         None => {
             status.conditions.unset(ConditionType::Retiring);
+            status.retire_time = None;
             protection::backup_current(&facts.site, facts.max_backup_age, &mut status, now)
         }
     };
@@ -216,7 +218,7 @@ fn check_contacts(site: &Site, conditions: &mut Vec<Condition>, now: Time) -> Op
         }
         _ => (ConditionStatus::False, Reason::InvalidContact, invalid.join("; ")),
     };
-    let is_reported = conditions.get(type_).is_some_and(|condition| condition.message == message);
+    let is_reported = conditions.reports(type_, reason, site.metadata.generation);
     let event = (!invalid.is_empty() && !is_reported)
         .then(|| EventRecord::warning(reason, message.clone()));
     conditions.set(type_, value, reason, message, site.metadata.generation, now);

@@ -119,11 +119,10 @@ pub fn set_condition(
             (ConditionStatus::False, Reason::InvalidHook, all)
         }
     };
-    let is_reported =
-        conditions.get(ConditionType::HooksValid).is_some_and(|c| c.message == message);
+    let generation = facts.site.metadata.generation;
+    let is_reported = conditions.reports(ConditionType::HooksValid, reason, generation);
     let invalid = value == ConditionStatus::False;
     let event = (invalid && !is_reported).then(|| EventRecord::warning(reason, message.clone()));
-    let generation = facts.site.metadata.generation;
     conditions.set(ConditionType::HooksValid, value, reason, message, generation, now);
     (event, invalid.then_some(RETRY_INTERVAL))
 }

@@ -31,8 +31,11 @@ pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Optio
         )
     };
     // A changed window starts again, so that no Site retires at once because of a policy's edit.
-    let old = retiring(&facts.site).filter(|it| it.message == message(it.last_transition_time));
+    let planned = facts.site.status.as_ref().and_then(|it| it.retire_time);
+    let is_same = |since: Time| planned.is_none_or(|it| it == since.plus_seconds(window));
+    let old = retiring(&facts.site).filter(|it| is_same(it.last_transition_time));
     let since = old.map_or(now, |it| it.last_transition_time);
+    status.retire_time = Some(since.plus_seconds(window));
 
     let left = since.plus_seconds(window).seconds_since(now);
     let reason = if left > 0 { Reason::NamespacesDeleted } else { Reason::RetirementDue };

@@ -161,6 +161,10 @@ pub fn policy(name: &str, uid: &str) -> String {
 
 pub const RESTORES: &str = "restores";
 
+pub fn confirmed_writes(restore_uid: &str) -> String {
+    format!("{RESTORES}/{}.plan.json", segment(restore_uid))
+}
+
 pub fn restore_selection(restore_uid: &str) -> String {
     format!("{RESTORES}/{}.json", segment(restore_uid))
 }

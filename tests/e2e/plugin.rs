@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::checks::plans::Planned;
 use crate::support::cluster::TestCluster;
 use crate::support::user::{SITE, WAIT_TIMEOUT, sample};
 use chrono::{SecondsFormat, Utc};
@@ -18,31 +19,42 @@ const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 pub struct PluginUser(pub PathBuf);
 
 impl PluginUser {
-    /// Runs the plugin, and checks its exit code and that its output contains every fragment.
+    /// Runs the plugin, and checks its exit code and that its output contains every fragment. A recovery must
+    /// write what its dry run lists.
     #[track_caller]
     pub fn expect_run(&self, args: &[&str], code: i32, fragments: &[&str]) -> String {
-        let output = self.output(args);
+        self.expect_default(&with_details(args), code, fragments)
+    }
+
+    /// Like [`Self::expect_run`], with the output that a user sees by default. A fragment may also be where that
+    /// output refers to for details: in `-o wide`, in the plan or in the status of the Restore.
+    #[track_caller]
+    pub fn expect_default(&self, args: &[&str], code: i32, fragments: &[&str]) -> String {
+        let planned = Planned::before(self, args, code);
+        let output = self.plain_output(args);
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
+
+        let details = match planned {
+            Some(planned) => json!(planned.check(code, &text)).to_string(),
+            None if only_reads(args) && !fragments.iter().all(|it| text.contains(it)) => {
+                String::from_utf8_lossy(&self.output(args).stdout).into_owned()
+            }
+            None => String::new(),
+        };
         crate::support::checks::after_command(&self.0);
+        // The default output wraps its lines.
+        let unwrapped = Vec::from_iter(text.split_whitespace()).join(" ");
         for fragment in fragments {
-            assert!(text.contains(fragment), "{args:?}: expected {fragment:?}; seen: {text}");
+            let is_shown = [&text, &unwrapped, &details].iter().any(|it| it.contains(fragment));
+            assert!(is_shown, "{args:?}: expected {fragment:?}; seen: {text}");
         }
         text
     }
 
-    /// A recovery and the timeline get `-o wide`, because most tests check their details. See [`Self::screen`].
     pub fn output(&self, args: &[&str]) -> std::process::Output {
-        let has_details = matches!(
-            args,
-            ["undo" | "restore" | "restore-volume" | "rollback" | "timeline", ..]
-                | ["bin", "restore", ..]
-        );
-        let has_format = args.iter().any(|it| it.starts_with("-o") || it.starts_with("--output"));
-        self.plain_output(
-            &[args, (has_details && !has_format).then_some("-owide").as_slice()].concat(),
-        )
+        self.plain_output(&with_details(args))
     }
 
     fn plain_output(&self, args: &[&str]) -> std::process::Output {
@@ -67,6 +79,22 @@ impl PluginUser {
     pub fn expect_line(&self, line: &str, code: i32, fragments: &[&str]) -> String {
         self.expect_run(&line.split(' ').collect::<Vec<_>>(), code, fragments)
     }
+}
+
+fn only_reads(args: &[&str]) -> bool {
+    args.contains(&"--dry-run")
+        || matches!(args, ["timeline" | "undo", ..]) && !args.contains(&"--yes")
+}
+
+/// Adds `-o wide` to a recovery and to the timeline, for a test that checks their details.
+fn with_details<'a>(args: &[&'a str]) -> Vec<&'a str> {
+    let has_details = matches!(
+        args,
+        ["undo" | "restore" | "restore-volume" | "rollback" | "timeline", ..]
+            | ["bin", "restore", ..]
+    );
+    let has_format = args.iter().any(|it| it.starts_with("-o") || it.starts_with("--output"));
+    [args, (has_details && !has_format).then_some("-owide").as_slice()].concat()
 }
 
 /// Returns the arguments of the restores and rollbacks that a message advises, in order.

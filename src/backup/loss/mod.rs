@@ -179,7 +179,11 @@ pub async fn compare(
             reason: reason.to_string(),
             message: match job.history.owns(fuller.time) {
                 true => format!("backup {} {detail}. {repair}", entry.backup),
-                false => format!("backup {} is from a Site that started empty", entry.backup),
+                false => format!(
+                    "backup {} is from a Site that started empty. To restore it, run `{}`",
+                    entry.backup,
+                    crate::kinds::Command::Restore { id: &fuller.site.id, at: Some(fuller.time) }
+                ),
             },
         };
         if locations.insert(fuller.location.clone()) {

@@ -141,9 +141,10 @@ pub fn defer_recording(
     together: usize,
     now: Time,
 ) -> Option<Time> {
-    let condition = site.status.as_ref()?.conditions.get(ConditionType::BackupScheduled)?;
-    let (_, reason, message) = decision.condition.as_ref()?;
-    let is_unchanged = *reason == Reason::Scheduled && condition.message == *message;
+    let conditions = &site.status.as_ref()?.conditions;
+    let (_, reason, _) = decision.condition.as_ref()?;
+    let is_unchanged = *reason == Reason::Scheduled
+        && conditions.reports(ConditionType::BackupScheduled, *reason, site.metadata.generation);
     let longest = decision.next?.seconds_since(now) / 2;
     let seconds = DEFERRED_RECORD_SECONDS + (together / SITES_PER_SECOND) as i64;
     (is_unchanged && longest > DEFERRED_RECORD_SECONDS)

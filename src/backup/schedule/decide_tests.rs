@@ -270,20 +270,20 @@ fn postpones_a_due_backup_while_the_clocks_disagree() {
 #[test]
 fn defers_recording_a_slot_unless_the_condition_changed_or_the_next_is_near() {
     let now = time("2026-06-02T04:00:00Z");
-    let later = |schedule: &str, suffix: &str| {
+    let later = |schedule: &str, reason: Reason| {
         let mut site = site(schedule, None, "2026-06-01T03:00:00Z");
         let decision = decide(&site, now);
-        let (holds, reason, message) = decision.condition.clone().unwrap();
+        let (holds, _, message) = decision.condition.clone().unwrap();
         let conditions = &mut site.status.as_mut().unwrap().conditions;
-        conditions.set(ConditionType::BackupScheduled, holds, reason, message + suffix, None, now);
+        conditions.set(ConditionType::BackupScheduled, holds, reason, message, None, now);
         let [few, many] =
             [8, 100_000].map(|together| defer_recording(&site, &decision, together, now));
         assert!(few.is_none() && many.is_none() || few < many && many < decision.next);
         few
     };
-    assert_eq!(later("0 3 * * *", ""), Some(time("2026-06-02T04:02:00Z")));
-    assert_eq!(later("0 3 * * *", ", but none has succeeded"), None);
-    assert_eq!(later("*/2 * * * *", ""), None);
+    assert_eq!(later("0 3 * * *", Reason::Scheduled), Some(time("2026-06-02T04:02:00Z")));
+    assert_eq!(later("0 3 * * *", Reason::BackupFailed), None);
+    assert_eq!(later("*/2 * * * *", Reason::Scheduled), None);
 }
 
 #[test]

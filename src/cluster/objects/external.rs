@@ -24,6 +24,31 @@ pub fn owns_external_data(group: &str, kind: &str) -> bool {
     rules_for(group, kind).is_external
 }
 
+/// Whether objects of this kind stand for data that none of their own PVCs has, as a topic in a broker does.
+pub fn stands_for_data(group: &str, kind: &str) -> bool {
+    const NOUNS: [&str; 8] =
+        ["Bucket", "BucketClaim", "Database", "Keyspace", "Queue", "Stream", "Table", "Topic"];
+    // These are a scheduler's queue and a list of images.
+    const OTHERS: [&str; 3] = ["kueue.x-k8s.io", "scheduling.volcano.sh", "image.openshift.io"];
+
+    let is_named_so = NOUNS.iter().any(|it| kind.ends_with(it)) && !kind.ends_with("RouteTable");
+    owns_external_data(group, kind) || is_named_so && !OTHERS.contains(&group)
+}
+
+/// Whether the controller of such an object keeps the data when the object is deleted.
+pub fn keeps_data(group: &str, kind: &str, object: &Value) -> bool {
+    let known = mechanisms(group, kind, &[]);
+    if !known.is_empty() {
+        return known.iter().all(|it| *it != Mechanism::Unknown && it.missing(object).is_none());
+    }
+
+    let mut fields = object["spec"].as_object().into_iter().flatten();
+    fields.any(|(name, value)| {
+        let keeps = |it: &str| ["retain", "orphan", "skip"].contains(&&*it.to_lowercase());
+        name.ends_with("Policy") && value.as_str().is_some_and(keeps)
+    })
+}
+
 /// All mechanisms that apply to a kind: the built-in ones and those of the matching policy entries. Empty
 /// if the kind owns no external data. An entry never replaces another, so adding one removes no protection.
 pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mechanism> {
@@ -146,6 +171,23 @@ mod tests {
             ("", "ConfigMap", false),
         ] {
             assert_eq!(owns_external_data(group, kind), expected, "{kind}.{group}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_takes_the_data_unless_the_object_keeps_it() {
+        for (group, kind, spec, expected) in [
+            ("kafka.strimzi.io", "KafkaTopic", json!({}), true),
+            ("kafka.strimzi.io", "KafkaUser", json!({}), false),
+            ("kueue.x-k8s.io", "LocalQueue", json!({}), false),
+            ("postgresql.cnpg.io", "Database", json!({"databaseReclaimPolicy": "delete"}), true),
+            ("postgresql.cnpg.io", "Database", json!({"databaseReclaimPolicy": "retain"}), false),
+            ("s3.aws.upbound.io", "Bucket", json!({}), true),
+            ("s3.aws.upbound.io", "Bucket", json!({"deletionPolicy": "Orphan"}), false),
+        ] {
+            let object = json!({"spec": spec});
+            let is_lost = stands_for_data(group, kind) && !keeps_data(group, kind, &object);
+            assert_eq!(is_lost, expected, "{kind} {object}");
         }
     }
 

@@ -286,6 +286,26 @@ impl Coverage {
         all
     }
 
+    /// Returns the gaps of a Site that has left this policy at `end`. `gaps` are those of a Site that has kept it.
+    pub fn of_former_policy(
+        &self,
+        policy: &str,
+        gaps: Vec<Gap>,
+        since: Time,
+        end: Time,
+    ) -> Vec<Gap> {
+        let cause = format!("the Site had DeletionPolicy {policy}");
+        let earlier = gaps.into_iter().filter(|it| it.from <= end).map(|it| Gap {
+            to: it.to.min(end),
+            cause: format!("{cause}, under which {}", it.cause),
+            ..it
+        });
+        let excluded = self.excluded_by(policy).iter().map(|kind| {
+            Gap::new(since, end, format!("{cause}, which excludes {kind}")).of_kind(kind)
+        });
+        earlier.chain(excluded).collect()
+    }
+
     fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
         let mut all = vec![];
         for (kind, watch) in self.kinds.iter().filter(|(_, it)| it.is_interrupted()) {

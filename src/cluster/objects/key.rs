@@ -43,6 +43,12 @@ impl ObjectKey {
         Self { group, kind, namespace: namespace.map(str::to_owned), name }
     }
 
+    /// Returns the key of the PVC `namespace/name`.
+    pub fn of_claim(claim: &str) -> Self {
+        let (namespace, name) = claim.split_once('/').unwrap_or_default();
+        Self::new("", "PersistentVolumeClaim", Some(namespace), name)
+    }
+
     /// Returns the key of an object, or `None` if it lacks `apiVersion`, `kind` or a name.
     pub fn of(object: &Value) -> Option<Self> {
         object["apiVersion"].as_str()?;

@@ -12,8 +12,8 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::request_path::{Link, link_of};
 use crate::kinds::TenantAlert;
 
-/// A verdict that takes longer does not hold up a Restore.
-const MAX_WAIT: Duration = Duration::from_secs(20);
+/// After this time, a Restore reports that it waits for a verdict, and asks again.
+const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The places in which a verdict may have changed.
 #[derive(Debug, Default)]
@@ -64,15 +64,16 @@ impl TenantSignals {
         self.needed.lock().insert(self.hasher.hash_one(key));
     }
 
-    /// Waits until the Sites have the verdicts on everything that has happened before this call.
-    pub async fn settled(&self) {
+    /// Waits until the Sites have the verdicts on everything that has happened before this call. Returns false
+    /// if that takes too long.
+    pub async fn settled(&self) -> bool {
         if self.asked.receiver_count() == 0 {
-            return;
+            return true;
         }
         self.asked.send_modify(|count| *count += 1);
         let own = *self.asked.borrow();
 
         let mut answered = self.answered.subscribe();
-        drop(tokio::time::timeout(MAX_WAIT, answered.wait_for(|count| *count >= own)).await);
+        tokio::time::timeout(MAX_WAIT, answered.wait_for(|count| *count >= own)).await.is_ok()
     }
 }

@@ -74,7 +74,7 @@ fn marks_and_deletes_the_app_then_its_objects_then_its_finalizer() {
     app(&mut facts).objects[0].deleting = true;
     app(&mut facts).objects[0].finalizers = vec!["x/y".into()];
     let command = "kubectl patch deployments.apps web -n a --type=merge";
-    assert!(matches!(step(&facts), Next::Finalizer(why) if why.contains(command)));
+    assert!(matches!(step(&facts), Next::Finalizer(why) if why.to_string().contains(command)));
     app(&mut facts).objects[0].finalizers = vec!["foregroundDeletion".into()];
     assert!(matches!(step(&facts), Next::Wait(why) if why.contains("foregroundDeletion")));
     app(&mut facts).objects.clear();

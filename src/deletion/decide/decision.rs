@@ -6,6 +6,7 @@ use kube::{Resource, ResourceExt};
 
 use super::step::{Step, UnmanageStep, mark};
 use crate::cluster::{EventRecord, ObjectVersion};
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, cancellation, rejections, unmet_condition};
 use crate::deletion::facts::{Facts, count};
@@ -131,12 +132,6 @@ pub(super) fn has_approval_for(facts: &Facts, digest: &str) -> bool {
     written.chain(recorded.map(|a| a.digest.as_str())).any(|of| of == digest)
 }
 
-/// Strips the suggested command from a message for the printer column. The condition keeps the full
-/// text. Messages must introduce a command with `: kubectl ` for this to work.
-pub(super) fn without_command(message: &str) -> String {
-    message.split(": kubectl ").next().unwrap_or(message).to_owned()
-}
-
 /// Evaluates every gate, sets the conditions, and returns events for notable changes.
 pub(super) fn evaluate_gates(
     input: &GateInput<'_>,
@@ -145,9 +140,9 @@ pub(super) fn evaluate_gates(
     let generation = input.facts.request.metadata.generation;
     let mut events = vec![];
     for (type_, gate) in gates_of(input.facts.request.spec.action()) {
-        let Verdict { status: gate_status, reason, message } = gate(input);
-        let before = status.conditions.get(type_).map(|c| (c.reason.clone(), c.message.clone()));
-        let same_reason = before.as_ref().is_some_and(|(old, _)| old == reason.as_str());
+        let Verdict { status: gate_status, reason, message, .. } = gate(input);
+        let before = status.conditions.get(type_).cloned();
+        let same_reason = before.as_ref().is_some_and(|it| it.reason == reason.as_str());
         let warns = gate_status == ConditionStatus::False
             && !matches!(
                 reason,
@@ -182,17 +177,31 @@ pub(super) fn evaluate_gates(
                 EventRecord::normal(reason, text)
             });
         }
+        status.conditions.set(type_, gate_status, reason, message, generation, input.now);
         let ignored = type_ == ConditionType::Approved && !input.remarks.is_empty();
-        if ignored && before.is_none_or(|(_, old)| !old.contains(input.remarks)) {
+        if ignored && before.as_ref() != status.conditions.get(type_) {
             events.push(EventRecord::warning(Reason::ApprovalIgnored, input.remarks));
         }
-        status.conditions.set(type_, gate_status, reason, message, generation, input.now);
     }
     events
 }
 
-pub(super) fn first_closed(status: &DeletionRequestStatus) -> Option<(Reason, String)> {
-    GATES.iter().find_map(|(type_, _)| unmet_condition(status, *type_))
+/// Returns the reason and the advice of a gate that the status shows as not open.
+pub(super) fn closed_gate(
+    input: &GateInput<'_>,
+    status: &DeletionRequestStatus,
+    type_: ConditionType,
+) -> Option<(Reason, Advice)> {
+    let (reason, _) = unmet_condition(status, type_)?;
+    let (_, gate) = GATES.iter().find(|(of, _)| *of == type_)?;
+    Some((reason, gate(input).advice))
+}
+
+pub(super) fn first_closed(
+    input: &GateInput<'_>,
+    status: &DeletionRequestStatus,
+) -> Option<(Reason, Advice)> {
+    GATES.iter().find_map(|(type_, _)| closed_gate(input, status, *type_))
 }
 
 pub(super) fn progress(plan: &Plan) -> Progress {

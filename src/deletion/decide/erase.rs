@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use super::decision::{
     Decision, Effect, REQUEUE_BLOCKED, REQUEUE_IDLE, end, first_closed, progress,
-    set_progress_conditions, without_command,
+    set_progress_conditions,
 };
 use super::hold::new_window;
 use crate::cluster::EventRecord;
@@ -83,10 +83,10 @@ pub(super) fn decide(
     }
     let (mut effects, mut events, mut stalled) = (vec![], vec![], None);
     let (mut message, mut requeue) = ("erasing the backups".to_owned(), REQUEUE_BLOCKED);
-    match first_closed(&status) {
+    match first_closed(input, &status) {
         _ if planned == 0 || is_cancelled => {}
         Some((_, why)) => {
-            message = without_command(&why);
+            message = why.text;
             let left =
                 input.retention.as_ref().map(|it| window_end(input, it).seconds_since(input.now));
             let left = left.and_then(|seconds| u64::try_from(seconds).ok());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::decision::{
     Decision, Effect, REQUEUE_BLOCKED, REQUEUE_BUSY, REQUEUE_IDLE, first_closed, hold_mark,
-    set_progress_conditions, target, without_command,
+    set_progress_conditions, target,
 };
 use super::protection::{backups, may_stop, retain_and_quarantine};
 use super::quarantine::{is_overdue, report_running};
@@ -33,15 +33,13 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
     effects.extend(retain_and_quarantine(input, &status, &mut events));
     effects.extend(backups(input));
 
-    let missing = first_closed(&status);
-    let message = match &missing {
-        Some((_, message)) => without_command(message),
-        None => "all gates are open; starting the purge".to_owned(),
-    };
+    let missing = first_closed(input, &status);
     let names = summary::names(&input.plan.entities);
-    status.message = Some(match message.starts_with(&names) {
-        true => message,
-        false => format!("{names}: {message}"),
+    status.message = Some(match &missing {
+        // This gate names the entities itself.
+        Some((Reason::AwaitingApprovals, why)) => why.text.clone(),
+        Some((_, why)) => format!("{names}: {}", why.text),
+        None => format!("{names}: all gates are open; starting the purge"),
     });
 
     let mut awaited = None;

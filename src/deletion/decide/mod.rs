@@ -26,8 +26,8 @@ use std::time::Duration;
 use kube::{Resource, ResourceExt};
 
 use self::decision::{
-    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_IDLE, end, evaluate_gates, has_approval_for,
-    requested_ending, seal, without_command,
+    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_IDLE, closed_gate, end, evaluate_gates,
+    has_approval_for, requested_ending, seal,
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::deletion::facts::request::{
@@ -228,15 +228,14 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         let ending = Ending { state: RequestState::Refused, reason: limit.0, message: limit.1 };
         return end(facts, status, ending, now);
     }
-    let guard =
-        unmet_condition(&status, ConditionType::GuardInPlace).map(|(_, why)| without_command(&why));
+    let guard = closed_gate(&input, &status, ConditionType::GuardInPlace).map(|(_, why)| why.text);
     let resumes = resumes_hold(facts) && guard.is_none();
     let missing = guard.or_else(|| missing_approvals(&input));
     // Without an Alertmanager or with invalid matchers, the purge could never start. A hold would
     // only cause a pointless outage.
-    let purge_blocker = unmet_condition(&status, ConditionType::AlertsClear)
+    let purge_blocker = closed_gate(&input, &status, ConditionType::AlertsClear)
         .filter(|(reason, _)| matches!(reason, Reason::NotConfigured | Reason::InvalidMatcher))
-        .map(|(_, why)| without_command(&why));
+        .map(|(_, why)| why.text);
     let draft = facts.request.spec.draft;
     let expiry = head.policy.quorum.expires_after_seconds;
     let start = head.not_before_time.map(|date| date.plus_seconds(-head.retention_seconds));
@@ -269,7 +268,7 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     {
         status.state = Some(RequestState::Approved);
         status.message = Some(format!(
-            "{}: approved; nothing changes until {start}, because of spec.notBeforeTime",
+            "{}: approved; nothing changes until {start}, because of spec.notBeforeTime (--not-before)",
             summary::names(&plan.entities)
         ));
         deadline = Some(start);

@@ -6,14 +6,15 @@ use std::time::Duration;
 use kube::ResourceExt;
 
 use super::decision::{
-    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_BUSY, REQUEUE_IDLE, REQUEUE_NEXT_STEP, end,
-    first_closed, hold_mark, set_progress_conditions, target, without_command,
+    Decision, Effect, REQUEUE_BLOCKED, REQUEUE_BUSY, REQUEUE_IDLE, REQUEUE_NEXT_STEP, closed_gate,
+    end, first_closed, hold_mark, set_progress_conditions, target,
 };
 use super::protection::{backups, retain_and_quarantine};
 use super::site_steps::next;
 use super::step::{Next, Step};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::holder::Holder;
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, next_entity, unmet_condition};
 use crate::deletion::facts::{ArchiveState, Facts, count};
@@ -50,10 +51,10 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
         let purged = status.progress.as_ref().map_or(0, |p| p.purged);
         let message = format!(
             "{} deleted{}; to restore, create a Restore with spec.source.deletionRequestRef.name: \
-             {}",
+             {name}, or run `kubectl reprieve restore request {name}`",
             counted(purged, kind),
             summary::left_outside(&input.plan.entities),
-            input.facts.request.name_any()
+            name = input.facts.request.name_any()
         );
         let ending = Ending { state: RequestState::Completed, reason: Reason::Purged, message };
         return end(input.facts, status, ending, input.now);
@@ -66,7 +67,7 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
     let mut wait = REQUEUE_BUSY;
     match input.facts.live(entity) {
         None => {
-            stalled = Some("its namespace or its Site no longer matches the plan".to_owned());
+            stalled = Some("its namespace or its Site no longer matches the plan".into());
         }
         Some(live) if live.has_started(entity) => {
             let (more, waits, held) = resume(input, entity, live);
@@ -77,13 +78,13 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
             let turn = turn(input, &status, entity);
             // Create no backups while something else blocks the purge. A Site that keeps changing
             // would be backed up continuously, and its outdated backup is not the real cause.
-            let other = other_cause(&status);
+            let other = other_cause(input, &status);
             let next = !matches!(turn, Turn::Pause(_)) && other.is_none();
             let missing = backups(input).into_iter();
             effects.extend(missing.filter(|e| next || !matches!(e, Effect::CreateBackup { .. })));
             let outdated = unmet_condition(&status, ConditionType::BackedUp)
                 .is_some_and(|(reason, _)| replaces_backup(reason));
-            let cause = if outdated && !next { other } else { first_closed(&status) };
+            let cause = if outdated && !next { other } else { first_closed(input, &status) };
             match (cause, turn) {
                 (Some((reason, why)), _) => {
                     let full = reason == Reason::RollingLimitReached;
@@ -97,14 +98,14 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
                 (None, Turn::Pause(until)) => {
                     let left = until.seconds_since(input.now).try_into().map(Duration::from_secs);
                     wait = left.unwrap_or_default().clamp(REQUEUE_BUSY, REQUEUE_IDLE);
-                    message = Some(format!("the next wave starts at {until}"));
+                    message = Some(format!("the next wave starts at {until}").into());
                 }
                 (None, Turn::Begin) => {
                     let wave = start_wave(input, &mut status);
                     let size = counted(wave.entities, kind);
                     let what = format!("starting wave {} with {size}", wave.number);
                     events.push(EventRecord::normal(Reason::WaveBegun, what.clone()));
-                    message = Some(what);
+                    message = Some(what.into());
                     status.wave = Some(wave);
                 }
                 (None, Turn::Now) => {}
@@ -120,8 +121,9 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
                         effects.extend(steps.map(|step| Effect::Purge(token.clone(), step)));
                         set_phase(&mut status, entity, EntityPhase::Purging);
                     }
-                    Next::Wait(why) | Next::Finalizer(why) => message = Some(why),
-                    Next::Stalled(why) => stalled = Some(why),
+                    Next::Wait(why) => message = Some(why.into()),
+                    Next::Finalizer(why) => message = Some(why),
+                    Next::Stalled(why) => stalled = Some(why.into()),
                 },
                 None if !waits
                     && let Some(Reservation { ledger, text }) = reserve(input, entity) =>
@@ -188,25 +190,25 @@ fn set_purge_status(
     input: &GateInput<'_>,
     status: &mut DeletionRequestStatus,
     entity: &PlanEntity,
-    waits: Option<String>,
-    stalled: Option<String>,
+    waits: Option<Advice>,
+    stalled: Option<Advice>,
 ) {
     let kind = input.facts.request.spec.target.kind;
     let progress = status.progress.clone().unwrap_or_default();
     let (purged, total) = (progress.purged, counted(progress.total, kind));
     let summary = format!("{purged} of {total} purged; {entity}");
     status.message = Some(match stalled.as_ref().or(waits.as_ref()) {
-        Some(why) => format!("{summary}: {}", without_command(why)),
+        Some(why) => format!("{summary}: {}", why.text),
         None => summary,
     });
-    set_progress_conditions(input, status, true, stalled);
+    set_progress_conditions(input, status, true, stalled.map(|it| it.to_string()));
 }
 
 /// Returns the reason and message of the first closed gate other than `BackedUp`.
-fn other_cause(status: &DeletionRequestStatus) -> Option<(Reason, String)> {
+fn other_cause(input: &GateInput<'_>, status: &DeletionRequestStatus) -> Option<(Reason, Advice)> {
     let mut others = GATES.iter().filter(|(type_, _)| *type_ != ConditionType::BackedUp);
     others.find_map(|(type_, _)| {
-        unmet_condition(status, *type_).filter(|(why, _)| *why != Reason::WaitingForEarlierGate)
+        closed_gate(input, status, *type_).filter(|(why, _)| *why != Reason::WaitingForEarlierGate)
     })
 }
 
@@ -275,7 +277,7 @@ fn next_step(input: &GateInput<'_>, entity: &PlanEntity, live: LiveEntity<'_>) -
     next(entity, live, &input.facts.request.name_any(), &input.facts.request_uid())
 }
 
-type Progressed = (Vec<Effect>, Option<String>, Option<String>);
+type Progressed = (Vec<Effect>, Option<Advice>, Option<Advice>);
 
 /// Continues the purge of an entity that is past its point of no return. Returns the effects, a
 /// waiting message and a stalled message.
@@ -289,11 +291,11 @@ pub(super) fn resume(
             "{entity} {hold}, so nothing more is deleted; the purge resumes when it is lifted; to \
              restore the Site instead, cancel this request"
         );
-        return (vec![], None, Some(why));
+        return (vec![], None, Some(why.into()));
     }
     let Some(token) = finish(input, entity) else {
         let why = format!("part of {entity} is being deleted, but not by this request");
-        return (vec![], None, Some(why));
+        return (vec![], None, Some(why.into()));
     };
     // Retain volumes and external data that appeared late, because they would block the purge.
     let (uid, site) = (input.facts.request_uid(), live.site().site.name_any());
@@ -309,16 +311,17 @@ pub(super) fn resume(
             if steps.iter().any(Step::is_delete)
                 && let Some(why) = would_lose_data(input, live)
             {
-                return (vec![], None, Some(why));
+                return (vec![], None, Some(why.into()));
             }
             let effects = steps.into_iter().map(|step| Effect::Purge(token.clone(), step));
             (effects.collect(), None, None)
         }
         // Report a deletion that takes this long as stalled, because it needs attention.
-        Next::Wait(why) if elapsed > STALL_SECONDS => (vec![], None, Some(why)),
+        Next::Wait(why) if elapsed > STALL_SECONDS => (vec![], None, Some(why.into())),
         Next::Finalizer(why) if elapsed > FINALIZER_STALL_SECONDS => (vec![], None, Some(why)),
-        Next::Wait(why) | Next::Finalizer(why) => (vec![], Some(why), None),
-        Next::Stalled(why) => (vec![], None, Some(why)),
+        Next::Wait(why) => (vec![], Some(why.into()), None),
+        Next::Finalizer(why) => (vec![], Some(why), None),
+        Next::Stalled(why) => (vec![], None, Some(why.into())),
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn release(
             let (more, wait, held) = resume(input, entity, live);
             finish.extend(more);
             waits = waits.or(wait.map(|why| format!("{entity}: {why}")));
-            stalled = stalled.or(held);
+            stalled = stalled.or(held.map(|it| it.to_string()));
             remaining += 1;
             continue;
         }

@@ -100,7 +100,9 @@ fn next_for_site(
             0 => String::new(),
             more => format!("{} have third-party finalizers; ", counted(more + 1, "object")),
         };
-        return Next::Finalizer(format!("{count}{}", first.removal_advice_with(more)));
+        let mut advice = first.removal_advice_with(more);
+        advice.text.insert_str(0, &count);
+        return Next::Finalizer(advice);
     }
     if let Some(namespace) = live.namespaces.first() {
         return Next::Wait(format!(

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::OwnObject;
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::finalizers::WithFinalizers;
 use crate::kinds::{Deletion, DeletionPhase, NamespaceRef, ObjectRef, names};
 
@@ -53,7 +54,7 @@ pub(crate) enum Next<S = Step> {
     /// Wait for the described deletion to finish.
     Wait(String),
     /// Wait for a third-party finalizer. The message says how to remove it.
-    Finalizer(String),
+    Finalizer(Advice),
     /// The purge is blocked for this reason, and waiting will not help.
     Stalled(String),
 }

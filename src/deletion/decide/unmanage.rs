@@ -5,7 +5,7 @@ use kube::{Resource, ResourceExt};
 
 use super::decision::{
     Decision, Effect, REQUEUE_BLOCKED, REQUEUE_NEXT_STEP, end, first_closed, progress,
-    set_progress_conditions, without_command,
+    set_progress_conditions,
 };
 use super::purge::set_phase;
 use super::step::{Next, UnmanageStep, finalizers_of, mark, without_ours};
@@ -49,7 +49,8 @@ pub(super) fn decide(
                     ));
                 }
                 (Some(Next::Wait(why)), _) => waits = Some(why),
-                (Some(Next::Finalizer(why) | Next::Stalled(why)), _) => stalled = Some(why),
+                (Some(Next::Finalizer(why)), _) => stalled = Some(why.to_string()),
+                (Some(Next::Stalled(why)), _) => stalled = Some(why),
             }
         }
         (None, None, _) => {
@@ -74,8 +75,8 @@ pub(super) fn decide(
             return end(facts, status, Ending { state, message, ..ending }, input.now);
         }
         // Record the start first. The write fails if the request was cancelled in the meantime.
-        (None, Some(entity), None) => match first_closed(&status) {
-            Some((_, why)) => waits = Some(without_command(&why)),
+        (None, Some(entity), None) => match first_closed(input, &status) {
+            Some((_, why)) => waits = Some(why.text),
             None => set_phase(&mut status, entity, EntityPhase::Held),
         },
     }

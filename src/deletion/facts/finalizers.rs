@@ -1,6 +1,7 @@
 //! Objects with third-party finalizers. Their deletion blocks until a controller removes the
 //! finalizer, which never happens if the hold has stopped that controller. Pure.
 
+use super::advice::Advice;
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
@@ -85,12 +86,12 @@ impl WithFinalizers {
     }
 
     /// Describes the blocking finalizers and gives the command that removes them.
-    pub(crate) fn removal_advice(&self) -> String {
+    pub(crate) fn removal_advice(&self) -> Advice {
         self.removal_advice_with(&[])
     }
 
     /// One command also frees the `others` that wait for the same finalizers, as many as fit a message.
-    pub(crate) fn removal_advice_with(&self, others: &[Self]) -> String {
+    pub(crate) fn removal_advice_with(&self, others: &[Self]) -> Advice {
         const MAX_NAMES_BYTES: usize = 400;
         let likeness = |it: &Self| {
             (it.resource.clone(), it.namespace.clone(), it.third_party.clone(), it.built_in.clone())
@@ -105,13 +106,13 @@ impl WithFinalizers {
             }
         }
 
-        format!(
+        let text = format!(
             "{} is waiting for the removal of finalizer {}; if the responsible controller is not \
-             running, remove it manually: {}",
+             running, remove it manually",
             self.object(" "),
             self.third_party.join(", "),
-            all.removal_command(),
-        )
+        );
+        Advice::new(text, all.removal_command())
     }
 }
 
@@ -141,7 +142,7 @@ mod tests {
         let advice = |metadata: &[&str], spec: &[&str]| -> Vec<String> {
             let namespace = json!({ "metadata": { "name": "a", "finalizers": metadata }, "spec": { "finalizers": spec } });
             let found = WithFinalizers::of_namespace(&serde_json::from_value(namespace).unwrap());
-            found.iter().map(WithFinalizers::removal_advice).collect()
+            found.iter().map(|it| it.removal_advice().to_string()).collect()
         };
         assert_eq!(advice(&[], &["kubernetes"]), [""; 0]);
         let both = advice(&["a.example/auth"], &["kubernetes", "b.example/net"]);
@@ -179,10 +180,13 @@ mod tests {
             let other = WithFinalizers { name: "events".to_owned(), ..found.clone() };
             let elsewhere = WithFinalizers { namespace: Some("bolt".to_owned()), ..found.clone() };
             assert!(
-                found.removal_advice_with(&[other, elsewhere]).contains(" orders events -n acme ")
+                found
+                    .removal_advice_with(&[other, elsewhere])
+                    .to_string()
+                    .contains(" orders events -n acme ")
             );
 
-            let advice = found.removal_advice();
+            let advice = found.removal_advice().to_string();
             let command = format!(
                 ": kubectl patch kafkatopics.kafka.strimzi.io orders -n acme --type=merge -p '{patch}'"
             );

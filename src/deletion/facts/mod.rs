@@ -1,5 +1,6 @@
 //! The observed state that a decision about a DeletionRequest is based on. Pure.
 
+pub(crate) mod advice;
 pub mod api_backends;
 pub(crate) mod backup;
 mod disks;

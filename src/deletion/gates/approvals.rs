@@ -7,6 +7,7 @@ use kube::ResourceExt;
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
 use crate::alerts::matchers::anchored_regex;
 use crate::cluster::EventRecord;
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::request::{cancellation, rejections, requester, requesters};
 use crate::deletion::facts::warn_mode::{is_release_without_quorum, retires};
 use crate::deletion::facts::{Facts, count};
@@ -24,8 +25,10 @@ pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
     if input.facts.request.spec.draft {
         let name = input.facts.request.name_any();
         let confirm = r#"'{"spec":{"draft":false}}'"#;
-        let message =
-            format!("{NOT_CONFIRMED}: kubectl patch dreq {name} --type=merge -p {confirm}");
+        let message = Advice::new(
+            NOT_CONFIRMED,
+            format!("kubectl patch dreq {name} --type=merge -p {confirm}"),
+        );
         return Verdict::closed(Reason::NotConfirmed, message);
     }
     let people = approvers(input);
@@ -44,16 +47,18 @@ pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
         about.extend(summary::warnings(&input.plan.entities));
     }
     let name = input.facts.request.name_any();
-    let mut message = format!(
-        "{}: {missing}: kubectl annotate dreq {name} {}$USER=\"{} $({WHO_AM_I})\"  # or: kubectl reprieve approve {name}",
-        about.join("; "),
+    let mut command = format!(
+        "kubectl annotate dreq {name} {}$USER=\"{} $({WHO_AM_I})\"  # or: kubectl reprieve approve {name}",
         names::APPROVAL_PREFIX,
         input.plan.digest.as_deref().unwrap_or_default(),
     );
     if !input.remarks.is_empty() {
-        message = format!("{message}; {}", input.remarks);
+        command = format!("{command}; {}", input.remarks);
     }
-    Verdict::closed(Reason::AwaitingApprovals, message)
+    Verdict::closed(
+        Reason::AwaitingApprovals,
+        Advice::new(format!("{}: {missing}", about.join("; ")), command),
+    )
 }
 
 /// Describes the missing approvals, or returns `None` if the quorum is reached.

@@ -6,21 +6,25 @@ use super::input::{GateInput, Verdict, effective_policies, pending_entities, pol
 use super::rate_limit;
 use super::stored_data;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::count;
 use crate::deletion::facts::request::{next_entity, resumes_hold};
 use crate::hold::workload::Claim;
 use crate::kinds::format::{counted, duration};
 use crate::kinds::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestAction, RequestState};
 
+const OVERRIDE: &str = "set spec.override.justification (--override)";
+
 /// Words a fix to the immutable spec. A request that holds entities must be cancelled first.
-fn advice(input: &GateInput<'_>, fix: &str) -> String {
-    match input.state {
-        RequestState::Held | RequestState::Purging => {
-            let cancel = DeletionRequest::how_to_cancel(&input.facts.request.name_any());
-            format!("cancel this request and, in a new one, {fix}: {cancel}")
-        }
-        _ => fix.to_owned(),
-    }
+fn override_required(input: &GateInput<'_>, problem: &str, fix: &str) -> Verdict {
+    let advice = match input.state {
+        RequestState::Held | RequestState::Purging => Advice::new(
+            format!("{problem} cancel this request and, in a new one, {fix}"),
+            DeletionRequest::how_to_cancel(&input.facts.request.name_any()),
+        ),
+        _ => format!("{problem} {fix}").into(),
+    };
+    Verdict::closed(Reason::OverrideRequired, advice)
 }
 
 /// Gate 2: the entity count is within the request's limit and within the soft and hard limits of
@@ -47,19 +51,13 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         );
     }
     if count > soft && spec.r#override.is_none() {
-        return Verdict::closed(
-            Reason::OverrideRequired,
-            format!(
-                "the request covers {}, but DeletionPolicy {} allows only {soft} without an \
-                 override; {}",
-                counted(count, kind),
-                input.head.policy_name,
-                advice(
-                    input,
-                    "use smaller requests, or set spec.maxEntities and spec.override.justification"
-                )
-            ),
+        let problem = format!(
+            "the request covers {}, but DeletionPolicy {} allows only {soft} without an override;",
+            counted(count, kind),
+            input.head.policy_name,
         );
+        let fix = "use smaller requests, or set spec.maxEntities (--max-entities) and spec.override.justification (--override)";
+        return override_required(input, &problem, fix);
     }
     if spec.deletes()
         && let Some(closed) = check_override(input, count <= soft, soft)
@@ -71,7 +69,7 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         return Verdict::closed(
             Reason::BlastRadiusExceeded,
             format!(
-                "the request covers {}, but its own limit is {own}; see spec.maxEntities",
+                "the request covers {}, but its own limit is {own}; see spec.maxEntities (--max-entities)",
                 counted(count, kind)
             ),
         );
@@ -84,7 +82,7 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
             Reason::RetentionOutOfBounds,
             format!(
                 "the retention window is {} ({retention} s), but DeletionPolicy {} allows {min} \
-                 to {max} s; see spec.retentionSeconds",
+                 to {max} s; see spec.retentionSeconds (--retention-seconds)",
                 duration(retention),
                 input.head.policy_name
             ),
@@ -129,24 +127,17 @@ fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Ve
             None => "is missing or bound to another PVC",
         };
         let claim = &claim.name;
-        return Some(Verdict::closed(
-            Reason::OverrideRequired,
-            format!(
-                "PVC {claim} of {entity} is unprotected because its volume {disk} and {snapshot}; \
-                 to delete it anyway, {}",
-                advice(input, "set spec.override.justification")
-            ),
-        ));
+        let problem = format!(
+            "PVC {claim} of {entity} is unprotected because its volume {disk} and {snapshot}; \
+             to delete it anyway,"
+        );
+        return Some(override_required(input, &problem, OVERRIDE));
     }
     if spec.r#override.is_none()
         && let Some(loss) =
             first_unretainable(input).or_else(|| stored_data::first_uncopyable(input))
     {
-        let fix = advice(input, "set spec.override.justification");
-        return Some(Verdict::closed(
-            Reason::OverrideRequired,
-            format!("{loss}; to delete it anyway, {fix}"),
-        ));
+        return Some(override_required(input, &format!("{loss}; to delete it anyway,"), OVERRIDE));
     }
     // Check only the first plan, because the requester cannot foresee what a later plan needs.
     let is_new = input.state == RequestState::Planning;
@@ -154,16 +145,12 @@ fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Ve
         && is_new
         && let Some((entity, backend)) = first_cluster_dependency(input)
     {
-        return Some(Verdict::closed(
-            Reason::OverrideRequired,
-            format!(
-                "{entity} runs a backend that the whole cluster depends on; after it stops, the \
-                 API server will refuse {} ({}); move the backend or, to delete it anyway, {}",
-                backend.requests,
-                backend.name,
-                advice(input, "set spec.override.justification")
-            ),
-        ));
+        let problem = format!(
+            "{entity} runs a backend that the whole cluster depends on; after it stops, the \
+             API server will refuse {} ({}); move the backend or, to delete it anyway,",
+            backend.requests, backend.name,
+        );
+        return Some(override_required(input, &problem, OVERRIDE));
     }
     if spec.r#override.is_some()
         && is_new
@@ -177,7 +164,7 @@ fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Ve
         return Some(Verdict::closed(
             Reason::OverrideNotNeeded,
             format!(
-                "this request does not need spec.override, which is only for more than {}, an \
+                "this request does not need spec.override (--override), which is only for more than {}, an \
                  unprotected volume, external data, or a backend that the whole cluster depends \
                  on; remove it",
                 counted(soft, kind)

@@ -3,6 +3,7 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::backup::{backup_of, is_verified};
 use crate::kinds::{
     Backup, ConditionStatus, ConditionType, Conditions, DeletionPolicySpec, Reason, RestoreDrill,
@@ -24,10 +25,11 @@ pub(super) fn missing(input: &GateInput<'_>) -> Option<Verdict> {
         let last = input.facts.last_drill.map_or("none has succeeded yet".to_owned(), |t| {
             format!("the last success was at {t}")
         });
-        let message = format!(
-            "the policy requires a successful RestoreDrill within the last {within} s ({last}); \
-             list the drills: kubectl get drill; start a run: {}",
-            RestoreDrill::how_to_run("<name>")
+        let message = Advice::new(
+            format!(
+                "the policy requires a successful RestoreDrill within the last {within} s ({last}); list the drills"
+            ),
+            format!("kubectl get drill; start a run: {}", RestoreDrill::how_to_run("<name>")),
         );
         return Some(Verdict::closed(Reason::DrillOverdue, message));
     }
@@ -48,27 +50,27 @@ fn evaluate_backup(backup: &Backup) -> Option<Verdict> {
         Some(drilled) if drilled.status == ConditionStatus::True => None,
         Some(drilled) if drilled.status == ConditionStatus::False => Some(Verdict::closed(
             Reason::DrillFailed,
-            format!(
-                "Backup {name}: {}; retry the drill: {}",
-                drilled.message,
-                RestoreDrill::how_to_run(&drill)
+            Advice::new(
+                format!("Backup {name}: {}; retry the drill", drilled.message),
+                RestoreDrill::how_to_run(&drill),
             ),
         )),
         _ if backup.labels().contains_key(names::LABEL_DRILL_ASKED) => Some(Verdict::closed(
             Reason::DrillPending,
-            format!(
-                "the drill of Backup {name} is in progress (see kubectl get drill {drill}); if \
-                 its last run was stopped or timed out, restart it: {}",
-                RestoreDrill::how_to_run(&drill)
+            Advice::new(
+                format!(
+                    "the drill of Backup {name} is in progress (see kubectl get drill {drill}); if \
+                     its last run was stopped or timed out, restart it"
+                ),
+                RestoreDrill::how_to_run(&drill),
             ),
         )),
         // The policy started to require drills after this Backup was created.
         _ => Some(Verdict::closed(
             Reason::DrillPending,
-            format!(
-                "Backup {name} has not been drilled; request a drill: kubectl label bkp {name} \
-                 {}=true",
-                names::LABEL_DRILL_ASKED
+            Advice::new(
+                format!("Backup {name} has not been drilled; request a drill"),
+                format!("kubectl label bkp {name} {}=true", names::LABEL_DRILL_ASKED),
             ),
         )),
     }

@@ -1,6 +1,7 @@
 //! Gate 3: the guard is enforced and unchanged since planning. Pure.
 
 use super::input::{GateInput, Verdict};
+use crate::deletion::facts::advice::Advice;
 use crate::guard::Mode;
 use crate::kinds::format::counted;
 use crate::kinds::{Reason, RequestAction};
@@ -10,11 +11,15 @@ pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
     if let Some(first) = guard.problems.first() {
         return Verdict::closed(
             Reason::GuardMissing,
-            format!(
-                "{first} ({}); reinstall the guard: kubectl apply --server-side -f \
-                 deploy/admission/{}",
-                counted(guard.problems.len(), "problem"),
-                if guard.mode == Mode::Warn { " -f deploy/admission/warn/" } else { "" }
+            Advice::new(
+                format!(
+                    "{first} ({}); reinstall the guard",
+                    counted(guard.problems.len(), "problem")
+                ),
+                format!(
+                    "kubectl apply --server-side -f deploy/admission/{}",
+                    if guard.mode == Mode::Warn { " -f deploy/admission/warn/" } else { "" }
+                ),
             ),
         );
     }
@@ -33,7 +38,10 @@ pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
     if guard.frozen {
         return Verdict::closed(
             Reason::Frozen,
-            "the circuit breaker has frozen deletions; to lift that: kubectl reprieve unfreeze --reason TEXT",
+            Advice::new(
+                "the circuit breaker has frozen deletions; to lift that",
+                "kubectl reprieve unfreeze --reason TEXT",
+            ),
         );
     }
     Verdict::open(Reason::GuardInPlace, "all admission policies are enforced")

@@ -6,6 +6,7 @@ use kube::ResourceExt;
 
 use crate::cluster::clock_skew;
 use crate::deletion::facts::Facts;
+use crate::deletion::facts::advice::Advice;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::kinds::{
     Approval, ConditionStatus, DeletionPolicySpec, DeletionRequest, EntityPhase, Plan, PlanEntity,
@@ -18,23 +19,29 @@ pub struct Verdict {
     pub reason: Reason,
     /// The explanation. For a closed gate, it says what is missing and who can provide it.
     pub message: String,
+    /// The parts of `message`.
+    pub advice: Advice,
 }
 
 impl Verdict {
-    pub(crate) fn open(reason: Reason, message: impl Into<String>) -> Self {
-        Self { status: ConditionStatus::True, reason, message: message.into() }
+    fn new(status: ConditionStatus, reason: Reason, advice: Advice) -> Self {
+        Self { status, reason, message: advice.to_string(), advice }
     }
 
-    pub(crate) fn closed(reason: Reason, message: impl Into<String>) -> Self {
-        Self { status: ConditionStatus::False, reason, message: message.into() }
+    pub(crate) fn open(reason: Reason, message: impl Into<Advice>) -> Self {
+        Self::new(ConditionStatus::True, reason, message.into())
+    }
+
+    pub(crate) fn closed(reason: Reason, message: impl Into<Advice>) -> Self {
+        Self::new(ConditionStatus::False, reason, message.into())
     }
 
     pub(crate) fn deferred() -> Self {
-        Self {
-            status: ConditionStatus::Unknown,
-            reason: Reason::WaitingForEarlierGate,
-            message: "waiting for the earlier gates".to_owned(),
-        }
+        Self::new(
+            ConditionStatus::Unknown,
+            Reason::WaitingForEarlierGate,
+            "waiting for the earlier gates".into(),
+        )
     }
 
     pub fn is_open(&self) -> bool {
@@ -81,14 +88,14 @@ pub(crate) fn pending<'a>(
 }
 
 /// Returns advice if the plan's policy was deleted after planning.
-pub(super) fn policy_gone(input: &GateInput<'_>) -> Option<String> {
+pub(super) fn policy_gone(input: &GateInput<'_>) -> Option<Advice> {
     let name = &input.head.policy_name;
     (!input.facts.policies.contains_key(name)).then(|| {
-        format!(
+        let text = format!(
             "the plan's DeletionPolicy {name} was deleted, so the purge is blocked until you \
-             recreate it; to keep the entities, cancel the request: {}",
-            DeletionRequest::how_to_cancel(&input.facts.request.name_any())
-        )
+             recreate it; to keep the entities, cancel the request"
+        );
+        Advice::new(text, DeletionRequest::how_to_cancel(&input.facts.request.name_any()))
     })
 }
 

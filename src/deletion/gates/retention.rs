@@ -3,6 +3,7 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, clocks_disagree, window_end};
+use crate::deletion::facts::advice::Advice;
 use crate::kinds::{DeletionRequest, Reason, RequestState};
 
 pub(super) fn retention_elapsed(input: &GateInput<'_>) -> Verdict {
@@ -25,10 +26,16 @@ pub(super) fn retention_elapsed(input: &GateInput<'_>) -> Verdict {
     if input.now < end || input.facts.api_time < end {
         return Verdict::closed(
             Reason::WindowRunning,
-            format!(
-                "{} until {end}; to stop the deletion, cancel the request: {}",
-                if input.facts.request.spec.deletes() { "held" } else { "the backups are kept" },
-                DeletionRequest::how_to_cancel(&input.facts.request.name_any())
+            Advice::new(
+                format!(
+                    "{} until {end}; to stop the deletion, cancel the request",
+                    if input.facts.request.spec.deletes() {
+                        "held"
+                    } else {
+                        "the backups are kept"
+                    },
+                ),
+                DeletionRequest::how_to_cancel(&input.facts.request.name_any()),
             ),
         );
     }

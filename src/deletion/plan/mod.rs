@@ -141,7 +141,10 @@ fn check_date(facts: &Facts) -> Result<(), Refused> {
         0..=MAX_DATE_SECONDS => return Ok(()),
         _ => "more than five years ahead",
     };
-    Err(refuse_request(Reason::InvalidDate, &format!("spec.notBeforeTime {date} is {problem}")))
+    Err(refuse_request(
+        Reason::InvalidDate,
+        &format!("spec.notBeforeTime (--not-before) {date} is {problem}"),
+    ))
 }
 
 /// Resolves an ID to exactly one entity of the declared kind.

@@ -141,7 +141,6 @@ pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
         include,
         exclude,
         revert,
-        restart,
         replace,
         include_purged,
         accept_data_loss,
@@ -169,7 +168,6 @@ pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
     let switches = [
         (" --on-conflict=skip", *on_conflict == OnConflict::Skip),
         (" --revert", *revert),
-        (" --restart", *restart),
         (" --replace", *replace),
         (" --include-purged", *include_purged),
         (" --load-dumps", data.load_dumps),

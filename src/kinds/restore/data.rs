@@ -151,6 +151,23 @@ pub struct RollbackStatus {
     /// Why the rollback is being reverted, or was reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_cause: Option<String>,
+    /// What the last reconcile has waited for, if the rollback may give up on that: `Write`, `Claims` or `Service`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<RollbackWait>,
+    /// The UID of the earlier rollback whose end this one waits for, having checked its plan against that one's result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
+}
+
+/// What a rollback waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum RollbackWait {
+    /// A write has failed, and is retried.
+    Write,
+    /// It can do nothing until a Pod, a finalizer or a volume has gone on.
+    Claims,
+    /// Its workloads are ready, but a Service has no endpoint.
+    Service,
 }
 
 /// The recorded state in the plan of a rollback.

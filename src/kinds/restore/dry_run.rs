@@ -44,8 +44,8 @@ pub struct DryRunReport {
     /// The number of objects by kind and outcome. The counts are complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub counts: Vec<OutcomeCount>,
-    /// At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
-    /// listed for each kind and outcome, apart from refusals and warnings.
+    /// At most 600 objects of a diff. Unchanged objects are only counted. Without `include`, at most 20 are
+    /// listed for each kind and outcome. The objects of a plan are in `status.undo.groups`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<ReportedObject>,
     /// The listed or compared backups.
@@ -60,12 +60,22 @@ pub struct DryRunReport {
     /// The number of serving Sites from which the plan removes objects.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub reduced_sites: i64,
-    /// Identifies the objects that the plan overwrites, swaps or removes, for `spec.confirmPlan`.
+    /// Identifies the writes of the plan, for `spec.confirmPlan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     /// The plans of the Sites. Those that are alike share an item, and so do all beyond the first 50 items.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<Vec<PlannedSites>>,
+}
+
+impl DryRunReport {
+    /// For example, `Create: 3, Unchanged: 11`.
+    pub(crate) fn totals(&self) -> String {
+        let total = |same: &[OutcomeCount]| {
+            format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
+        };
+        Vec::from_iter(self.counts.chunk_by(|a, b| a.outcome == b.outcome).map(total)).join(", ")
+    }
 }
 
 /// Sites with the same plan.
@@ -141,7 +151,7 @@ pub struct OutcomeCount {
     pub count: i64,
 }
 
-/// An object in the report of a dry run.
+/// An object in a diff.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReportedObject {
@@ -149,12 +159,9 @@ pub struct ReportedObject {
     pub object: String,
     /// The outcome.
     pub outcome: ObjectOutcome,
-    /// The cause of the outcome, or the fields that differ.
+    /// The fields that differ.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// True if restoring the object grants permissions or runs something again.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub warning: bool,
 }
 
 /// A backup in the store's catalogue.

@@ -167,15 +167,6 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub revert: bool,
-    /// If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
-    /// or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
-    /// commands. Defaults to false.
-    #[serde(
-        default,
-        deserialize_with = "nullable::or_default",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub restart: bool,
     /// Applies to a lost Site whose tenant was deployed again before the restore. If true, its PVCs get
     /// the data of the backup, and its Secrets get their values. The replaced volumes are kept, and the
     /// Secrets are backed up first. Other existing objects, issued tokens and certificates stay. With `atTime`,
@@ -186,12 +177,12 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub replace: bool,
-    /// The value of `status.report.digest` from a dry run. The Restore then starts only if it would
-    /// overwrite, swap and remove the same objects. Example: `9f86d081884c7d65`.
+    /// The value of `status.report.digest` from a dry run. The Restore then makes no write
+    /// that this plan lacks. A Site that now needs another one fails. Example: `9f86d081884c7d65`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub confirm_plan: Option<String>,
-    /// If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+    /// If true, nothing is restored. `status.report` and `status.undo` have the plan.
     /// Defaults to false. Immutable.
     #[serde(
         default,
@@ -483,6 +474,9 @@ pub struct RestoreStatus {
     /// The number of Sites in each stage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<SiteCounts>,
+    /// What the Restore waits for, in words. With several Sites, it is the first one that waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
     /// The number of restored objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objects: Option<ObjectCounts>,
@@ -513,7 +507,7 @@ pub struct RestoreStatus {
     /// The result of a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<DryRunReport>,
-    /// The grouped plan or the timeline, for the dry run of an undo or of `source.store`.
+    /// The objects of a dry run's plan, or the timeline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<undo::UndoReport>,
     /// The plan and the progress of a rollback.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::format::with_command;
 use crate::kinds::references::NamespaceRef;
 use crate::kinds::time::Time;
 
@@ -129,4 +130,34 @@ pub struct RestoreFailure {
     pub reason: String,
     /// A human-readable description.
     pub message: String,
+    /// The object in `object`, if that is one of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<Subject>,
+    /// The command that `message` asks for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// An object of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Subject {
+    /// The kind, with its API group. Example: `Deployment.apps`.
+    pub kind: String,
+    /// The namespace. Unset for a cluster-scoped object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// The name.
+    pub name: String,
+}
+
+impl RestoreFailure {
+    pub(crate) fn with_command(self, command: Option<impl ToString>) -> Self {
+        Self { command: command.map(|it| it.to_string()), ..self }
+    }
+
+    /// Returns the message with its command.
+    pub(crate) fn in_words(&self) -> String {
+        with_command(&self.message, self.command.as_deref())
+    }
 }

@@ -78,7 +78,7 @@ pub struct UndoSource {
     pub ids: Option<Vec<String>>,
 }
 
-/// What the dry run of an undo has found.
+/// The objects of a plan, or a timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UndoReport {
@@ -101,7 +101,7 @@ pub struct UndoReport {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectGroup {
-    /// What the undo would do.
+    /// What the recovery would do.
     pub outcome: ObjectOutcome,
     /// The kind, with its API group. Example: `Deployment.apps`.
     pub kind: String,
@@ -110,7 +110,10 @@ pub struct ObjectGroup {
     /// The cause of the outcome, or a side effect.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// True if the undo would grant permissions, or run or restart something.
+    /// The command that `message` asks for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// True if the recovery would grant permissions, or run or restart something.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub warning: bool,
     /// The namespaces of the objects. Empty for a cluster-scoped object.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 
-use super::advice::with_flags;
 use super::reasons::is_healthy;
 use crate::cli::text::printable;
 use crate::kinds::format::listed;
@@ -102,7 +101,7 @@ pub fn describe(items: &[Item]) -> String {
         let Item { name, condition, .. } = group[0];
         let names = listed(&names, MAX_LISTED);
         text += &format!("! {kind} {names}: {type_} is {:?} ({reason})\n", condition.status);
-        text += &format!("  {name}: {}\n", printable(&with_flags(&condition.message)));
+        text += &format!("  {name}: {}\n", printable(&condition.message));
     }
     if !text.is_empty() {
         text += "For each object's fix: kubectl reprieve explain KIND/NAME\n";

@@ -1,13 +1,11 @@
 //! Renders cluster objects as text for the terminal. Pure.
 
-pub mod advice;
 pub mod attention;
 pub mod bin;
 pub mod breaker;
 pub mod coverage;
 pub mod failures;
 pub mod finding;
-pub mod fleet_plan;
 pub mod health;
 pub mod overview;
 pub mod plan;
@@ -16,6 +14,7 @@ pub mod queue;
 pub mod reader;
 pub mod reasons;
 pub mod recovery;
+pub mod recovery_plan;
 pub mod report;
 pub mod screen;
 #[cfg(test)]

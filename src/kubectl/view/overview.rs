@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 
 use kube::ResourceExt as _;
 
-use super::advice::with_flags;
 use super::attention::{self, Item};
 use super::bin::{self, Kept};
 use super::finding::Finding;
@@ -105,7 +104,7 @@ pub fn overview(facts: &Facts, reader: &Reader) -> String {
         if let Some(progress) = status.progress.filter(|progress| progress.purged > 0) {
             let _ = write!(text, ", {} purged", progress.purged);
         }
-        let _ = writeln!(text, "\n{}", with_flags(&status.message.unwrap_or_default()));
+        let _ = writeln!(text, "\n{}", status.message.unwrap_or_default());
         // The status message omits commands, to fit a column of `kubectl get`.
         let verb = match status.state {
             Some(RequestState::AwaitingApproval) if !request.spec.draft => "approve",
@@ -164,10 +163,8 @@ pub fn progress(restore: &Restore, reader: &Reader) -> String {
         _ if !restore.has_ended() => text += "; no estimate yet",
         _ => {}
     }
-    // The condition starts with the count of Sites, which the text already has.
-    let waiting = status.conditions.get(ConditionType::Reconciling);
-    if restore.spec.source.recycle_bin.is_some()
-        && let Some((_, why)) = waiting.and_then(|it| it.message.split_once("; "))
+    if let Some(why) =
+        status.waiting_for.as_ref().filter(|_| restore.spec.source.recycle_bin.is_some())
     {
         text += &format!("; {why}");
     }

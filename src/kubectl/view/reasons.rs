@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use super::advice::with_flags;
 use super::reader::Reader;
 use crate::kinds::{Condition, ConditionStatus, Reason, RestoreFailure};
 
@@ -41,21 +40,20 @@ pub fn reasons(kind: &str, name: &str, object: &Value, is_hurt: bool, reader: &R
         }
         shown.push(&condition.message);
         let Condition { type_, status, reason, message, .. } = condition;
-        let message = with_flags(message);
         let since = reader.time(condition.last_transition_time);
         text += &format!("\n{type_} is {status:?} since {since}: {reason}\n{message}\n");
         let known = Reason::ALL.iter().find(|known| known.as_str() == reason);
         if let Some(remedy) = known.and_then(|reason| reason.remedy()) {
-            text += &format!("What to do: {}\n", with_flags(remedy));
+            text += &format!("What to do: {}\n", remedy);
         }
     }
     let mut has_entries = false;
     for (title, field) in [("Failure", "failures"), ("Notice", "notices")] {
         let all: Vec<RestoreFailure> =
             serde_json::from_value(status[field].clone()).unwrap_or_default();
-        for RestoreFailure { site, object, reason, message } in &all {
-            let subject = object.as_ref().unwrap_or(site);
-            text += &format!("\n{title} for {subject}: {reason}\n{}\n", with_flags(message));
+        for entry in &all {
+            let subject = entry.object.as_ref().unwrap_or(&entry.site);
+            text += &format!("\n{title} for {subject}: {}\n{}\n", entry.reason, entry.in_words());
             has_entries = true;
         }
     }
@@ -107,17 +105,5 @@ mod tests {
         }});
         let text = reasons("Restore", "fleet", &restore, false, &reader);
         assert!(text.contains("acme: PolicyNotRestored") && text.ends_with("weaker\n"), "{text}");
-    }
-
-    #[test]
-    fn messages_and_fixes_name_flags() {
-        let object = json!({"status": {"conditions": [{
-            "type": "WithinBlastRadius", "status": "False", "reason": "OverrideRequired",
-            "message": "set spec.maxEntities", "lastTransitionTime": "2026-12-21T09:00:00Z",
-        }]}});
-        let reader = Reader::for_test("2026-12-21T12:00:00Z", None);
-        let text = reasons("DeletionRequest", "one", &object, false, &reader);
-        assert!(text.contains("--max-entities") && text.contains("--override"), "{text}");
-        assert!(!text.contains("spec."), "{text}");
     }
 }

@@ -1,23 +1,26 @@
-//! Renders a plan or a result as one row for each tenant, and then a to-do list.
+//! Renders a result as one row for each tenant, and then a to-do list.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kube::ResourceExt as _;
 
-use super::advice::with_flags;
 use super::reader::Reader;
 use super::screen::{self, Alike};
 use super::{tasks, tenants};
 use crate::kinds::format::counted;
 use crate::kinds::{
-    ClaimResult, ClaimSource, Command, ConditionType, Conditions as _, HealthState, ObjectOutcome,
-    PlannedObjects, PlannedSites, Restore, RestoreStatus, Site, TenantHealth, Time,
+    ClaimResult, ClaimSource, Command, ConditionType, Conditions as _, HealthState, Restore,
+    RestoreStatus, Site, TenantHealth, Time,
 };
 
-const MAX_ROWS: usize = 8;
+pub const MAX_ROWS: usize = 8;
 
 /// Says where the files of some tenants come from. `time` is that of the oldest copy or snapshot.
-fn files(sources: &BTreeSet<ClaimSource>, time: Option<Time>, reader: &Reader) -> Option<String> {
+pub fn files(
+    sources: &BTreeSet<ClaimSource>,
+    time: Option<Time>,
+    reader: &Reader,
+) -> Option<String> {
     let describe = |source: &ClaimSource| match source {
         ClaimSource::Existing => None,
         ClaimSource::Empty => Some("an EMPTY volume".to_owned()),
@@ -30,68 +33,19 @@ fn files(sources: &BTreeSet<ClaimSource>, time: Option<Time>, reader: &Reader) -
     (!all.is_empty()).then(|| all.join("; "))
 }
 
-/// What destroys something comes first, because the row may be cut.
-fn actions(planned: &PlannedSites) -> Vec<String> {
-    let verbs = [
-        (ObjectOutcome::Refuse, "refuse"),
-        (ObjectOutcome::Remove, "remove"),
-        (ObjectOutcome::Revert, "revert"),
-        (ObjectOutcome::Restart, "restart"),
-        (ObjectOutcome::Create, "create"),
-    ];
-    let describe = |(outcome, verb): (ObjectOutcome, &str)| {
-        let all: Vec<&PlannedObjects> =
-            planned.objects.iter().filter(|it| it.outcome == outcome).collect();
-        let each = all.iter().map(|it| tasks::objects(&it.kind, it.name.as_slice(), it.count));
-        match all.len() {
-            0 => None,
-            3.. if outcome == ObjectOutcome::Create => Some(format!(
-                "{verb} {}",
-                counted(all.iter().map(|it| it.count).sum::<i64>(), "object")
-            )),
-            _ => Some(format!("{verb} {}", Vec::from_iter(each).join(", "))),
-        }
-    };
-    verbs.into_iter().filter_map(describe).collect()
-}
-
-pub fn plan(status: &RestoreStatus, planned: &[PlannedSites], reader: &Reader) -> String {
-    let group = |it: &PlannedSites| {
-        let mut parts = actions(it);
-        let files = files(&it.sources.iter().copied().collect(), it.data_time, reader);
-        let is_empty = it.sources.contains(&ClaimSource::Empty);
-        files.into_iter().for_each(|it| parts.insert(if is_empty { 0 } else { parts.len() }, it));
-        Alike {
-            sites: it.sites.clone(),
-            count: it.site_count as usize,
-            needs_attention: is_empty
-                || it.objects.iter().any(|of| of.outcome != ObjectOutcome::Create),
-            cells: vec![if parts.is_empty() {
-                "change nothing".to_owned()
-            } else {
-                parts.join("; ")
-            }],
-        }
-    };
-    // The exceptions come first.
-    let mut groups = Vec::from_iter(planned.iter().map(group));
-    groups.sort_by_key(|it| (!it.needs_attention, it.count));
-
-    let mut text = String::new();
-    if !groups.is_empty() {
-        text += &screen::table(reader, &["SITE", "PLAN"], screen::rows(&groups, MAX_ROWS));
-    }
-    let mut remarks = tasks::of_status(status);
-    remarks.extend(tasks::of_plan(status));
-    text += &tasks::render(&remarks, vec![], "add -o wide");
-    text + if planned.is_empty() { "" } else { "To see each object and field, add -o wide.\n" }
-}
-
 /// A Site or an App that a Restore has worked on.
 pub struct Recovered {
     pub name: String,
     pub site: Option<Site>,
     pub verdict: Option<TenantHealth>,
+}
+
+impl Recovered {
+    fn may_have_failed(&self) -> bool {
+        let last = self.site.as_ref().and_then(|it| it.status.as_ref()?.last_restore.as_ref());
+        last.is_some_and(|it| it.left_out > 0)
+            || self.verdict.iter().any(|it| it.state == HealthState::Down)
+    }
 }
 
 fn headline(restore: &Restore, status: &RestoreStatus) -> String {
@@ -106,14 +60,7 @@ fn headline(restore: &Restore, status: &RestoreStatus) -> String {
         ),
         None => {
             let summary = status.conditions.get(ConditionType::Succeeded);
-            let message = summary.map(|it| with_flags(&it.message)).unwrap_or_default();
-            let (text, command) =
-                message.split_at(message.find("kubectl ").unwrap_or(message.len()));
-            screen::wrapped("", text.trim_end())
-                + &Some(command)
-                    .filter(|it| !it.is_empty())
-                    .map(|it| format!("  {it}\n"))
-                    .unwrap_or_default()
+            screen::wrapped("", summary.map_or("", |it| &it.message))
         }
     }
 }
@@ -124,7 +71,17 @@ pub fn rows(status: &RestoreStatus, recovered: &[Recovered], reader: &Reader) ->
     for it in &status.volumes {
         volumes.entry(it.claim.split('/').next().unwrap_or_default()).or_default().push(it);
     }
-    let failed = BTreeSet::from_iter(status.failures.iter().map(|it| &it.site));
+    let mut failed = BTreeSet::from_iter(status.failures.iter().map(|it| &it.site));
+    // A rollback says in its condition why it has failed.
+    failed.extend(
+        status
+            .rollback
+            .iter()
+            .map(|it| &it.site)
+            .filter(|_| !status.conditions.is_true(ConditionType::Succeeded)),
+    );
+    // The status has room for the failures of only some Sites.
+    let is_cut = status.sites.as_ref().is_some_and(|it| it.failed > failed.len() as i64);
 
     let mut alike: BTreeMap<_, (Vec<String>, Option<Time>)> = BTreeMap::new();
     for it in recovered {
@@ -134,8 +91,11 @@ pub fn rows(status: &RestoreStatus, recovered: &[Recovered], reader: &Reader) ->
         let (state, cause) =
             it.verdict.as_ref().map_or((HealthState::Unknown, ""), |it| (it.state, &it.cause));
 
-        let (sites, time) =
-            alike.entry((!failed.contains(&it.name), state, cause, sources)).or_default();
+        let is_incomplete =
+            status.verified_sites.iter().any(|of| of.name == it.name && of.left_out > 0);
+        let is_verified =
+            !(failed.contains(&it.name) || is_incomplete || is_cut && it.may_have_failed());
+        let (sites, time) = alike.entry((is_verified, state, cause, sources)).or_default();
         sites.push(it.name.clone());
         *time = own
             .iter()

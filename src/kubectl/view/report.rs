@@ -1,6 +1,5 @@
-//! Renders the report of a dry run: a preview, a diff or a list of backups.
+//! Renders the report of a dry run: a diff or a list of backups.
 
-use super::advice::with_flags;
 use super::reader::Reader;
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, size};
@@ -13,29 +12,18 @@ pub fn diff(report: &DryRunReport, reader: &Reader) -> String {
     let sides: Vec<String> =
         report.backups.iter().map(side).chain(["the Site as it is now".to_owned()]).collect();
     let head = format!("From {} to {}:\n", sides[0], sides.get(1).unwrap_or(&sides[0]));
-    head + &objects(report, reader, ["CHANGE", "OBJECT", "FIELDS"]) + &totals(report)
+    head + &objects(report, reader) + &report.totals() + "\n"
 }
 
-/// Lists what a restore would do, and repeats the warnings at the end, where the user is asked.
-pub fn preview(report: &DryRunReport, reader: &Reader) -> String {
-    let warning =
-        |it: &ReportedObject| format!("! {}: {}\n", printable(&it.object), printable(&it.message));
-    let warnings: String = report.objects.iter().filter(|it| it.warning).map(warning).collect();
-    objects(report, reader, ["ACTION", "OBJECT", "NOTE"]) + &totals(report) + &warnings
-}
-
-fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
+fn objects(report: &DryRunReport, reader: &Reader) -> String {
     let row = |it: &ReportedObject| {
-        let note = if it.warning {
-            "see the warning below".to_owned()
-        } else {
-            printable(&with_flags(&it.message))
-        };
-        vec![format!("{:?}", it.outcome), printable(&it.object), note]
+        vec![format!("{:?}", it.outcome), printable(&it.object), printable(&it.message)]
     };
     let mut text = match report.objects.is_empty() {
         true => String::new(),
-        false => reader.table(&head, report.objects.iter().map(row).collect()),
+        false => {
+            reader.table(&["CHANGE", "OBJECT", "FIELDS"], report.objects.iter().map(row).collect())
+        }
     };
     for count in report.counts.iter().filter(|it| it.outcome != ObjectOutcome::Unchanged) {
         let is_listed = |it: &&ReportedObject| {
@@ -50,15 +38,6 @@ fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
         }
     }
     text
-}
-
-pub fn totals(report: &DryRunReport) -> String {
-    let total = |same: &[crate::kinds::OutcomeCount]| {
-        format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
-    };
-    let totals: Vec<String> =
-        report.counts.chunk_by(|a, b| a.outcome == b.outcome).map(total).collect();
-    if totals.is_empty() { String::new() } else { totals.join(", ") + "\n" }
 }
 
 /// Renders the newest `limit` backups, and says how to see older ones.
@@ -145,14 +124,4 @@ pub fn volumes(all: &[ClaimResult], reader: &Reader) -> String {
         true => String::new(),
         false => reader.table(&["PVC", "SOURCE", "DATA FROM"], all.iter().map(row).collect()),
     }
-}
-
-/// Returns the first line of a plan.
-pub fn impact(interrupted: i64, reduced: i64) -> String {
-    let tenants = |count| crate::kinds::format::counted::<i64>(count, "serving tenant");
-    format!(
-        "This plan stops or restarts {}, and takes objects from {}.\n",
-        tenants(interrupted),
-        tenants(reduced)
-    )
 }

@@ -76,12 +76,10 @@ fn a_result_joins_like_tenants_and_names_the_exception() {
         let mut notices = vec![];
         for site in &sites {
             let binding = json!(format!("rbac.authorization.k8s.io/v1 RoleBinding {site}/app"));
-            notices.push(notice(
-                site,
-                "AccessGranted",
-                binding,
-                "grants Role app again to User app",
-            ));
+            let mut granted =
+                notice(site, "AccessGranted", binding, "grants Role app again to User app");
+            granted["subject"] = json!({"kind": "RoleBinding.rbac.authorization.k8s.io", "namespace": site, "name": "app"});
+            notices.push(granted);
             notices.push(notice(
                 site,
                 "DataLeftBehind",
@@ -91,11 +89,13 @@ fn a_result_joins_like_tenants_and_names_the_exception() {
             notices.push(notice(site, "Reverted", Value::Null, "overwritten"));
         }
         let last = &sites[count - 1];
+        let mut failure = notice(last, "Conflict", Value::Null, "\u{1b}differs; run");
+        failure["command"] = json!("kubectl reprieve undo 1");
         let restore: Restore = serde_json::from_value(json!({
             "metadata": {"name": "undo-1"}, "spec": {"source": {}},
             "status": {
                 "sites": {"total": count, "queued": 0, "restoring": 0, "verified": count - 1, "failed": 1}, "notices": notices,
-                "failures": [notice(last, "Conflict", Value::Null, "\u{1b}differs; run `kubectl reprieve undo 1`")],
+                "failures": [failure],
             },
         }))
         .unwrap();

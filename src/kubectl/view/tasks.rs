@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::advice::with_flags;
 use super::screen::{self, Task, WIDTH};
 use crate::kinds::format::listed;
-use crate::kinds::{ObjectOutcome, Reason, RestoreFailure, RestoreStatus};
+use crate::kinds::{ObjectGroup, ObjectOutcome, Reason, RestoreFailure, RestoreStatus};
 
 /// More items of one reason become one.
 const MAX_ALIKE: usize = 3;
@@ -63,6 +62,7 @@ pub struct Remark {
     /// As `Kind name`.
     object: Option<String>,
     message: String,
+    command: Option<String>,
 }
 
 fn short_kind(qualified: &str) -> &str {
@@ -81,13 +81,18 @@ pub fn objects(qualified_kind: &str, names: &[String], count: i64) -> String {
 }
 
 fn of_entry(entry: &RestoreFailure, weight: Weight) -> Remark {
+    let RestoreFailure { site, object, reason, message, subject, command } = entry.clone();
     let object =
-        entry.object.as_ref().map(|label| match label.splitn(3, ' ').collect::<Vec<_>>()[..] {
-            [_, kind, path] => format!("{} {path}", short_kind(kind)),
-            _ => label.clone(),
-        });
-    let RestoreFailure { site, reason, message, .. } = entry.clone();
-    Remark { weight, reason, site, object, message }
+        subject.map(|it| label(&site, &it.kind, it.namespace.as_deref(), &it.name)).or(object);
+    Remark { weight, reason, site, object, message, command }
+}
+
+/// Most tenants have one namespace with their own name.
+fn label(site: &str, kind: &str, namespace: Option<&str>, name: &str) -> String {
+    match namespace.filter(|it| *it != site) {
+        Some(namespace) => format!("{} {namespace}/{name}", short_kind(kind)),
+        None => format!("{} {name}", short_kind(kind)),
+    }
 }
 
 /// Leaves out the details.
@@ -115,55 +120,45 @@ pub fn of_status(status: &RestoreStatus) -> Vec<Remark> {
 
 /// Returns the refusals, warnings and later work among the objects of a plan.
 pub fn of_plan(status: &RestoreStatus) -> Vec<Remark> {
-    let mut all = vec![];
-    let mut add = |outcome, is_warning: bool, [kind, namespace, name]: [&str; 3], message: &str| {
-        let weight = match outcome {
-            ObjectOutcome::Refuse => Weight::Failure,
-            _ if is_warning => Weight::Warning,
-            ObjectOutcome::Missing | ObjectOutcome::Changed => Weight::Action,
-            _ => return,
-        };
-        all.push(Remark {
-            reason: format!("{outcome:?} {}", if is_warning { kind } else { "" }),
-            site: namespace.to_owned(),
-            object: Some(format!("{} {name}", short_kind(kind))),
-            message: message.to_owned(),
-            weight,
-        });
-    };
+    let groups = || status.undo.iter().flat_map(|it| &it.groups);
+    // The warning about revoked access includes the one about the grant.
+    let revoked = groups().filter(|it| it.warning && is_later(it));
+    let revoked = BTreeSet::from_iter(
+        revoked
+            .flat_map(|it| it.namespaces.iter().map(move |of| (&it.kind, &it.name, of.as_str()))),
+    );
 
-    for it in status.undo.iter().flat_map(|it| &it.groups) {
+    let mut all = vec![];
+    for it in groups() {
+        let weight = match it.outcome {
+            ObjectOutcome::Refuse => Weight::Failure,
+            _ if it.warning => Weight::Warning,
+            _ if is_later(it) || it.command.is_some() => Weight::Action,
+            _ => continue,
+        };
         let no_namespace = it.namespaces.is_empty().then_some("");
         for namespace in it.namespaces.iter().map(String::as_str).chain(no_namespace) {
-            add(it.outcome, it.warning, [&it.kind, namespace, &it.name], &it.message);
+            if weight == Weight::Warning
+                && !is_later(it)
+                && revoked.contains(&(&it.kind, &it.name, namespace))
+            {
+                continue;
+            }
+            all.push(Remark {
+                reason: format!("{:?} {}", it.outcome, if it.warning { &it.kind } else { "" }),
+                site: namespace.to_owned(),
+                object: Some(label("", &it.kind, None, &it.name)),
+                message: it.message.clone(),
+                command: it.command.clone(),
+                weight,
+            });
         }
     }
-    for it in status.report.iter().filter(|_| status.undo.is_none()).flat_map(|it| &it.objects) {
-        let (kind, path) = it.object.split_once('/').unwrap_or((&it.object, ""));
-        let (namespace, name) = path.split_once('/').unwrap_or(("", path));
-        add(it.outcome, it.warning, [kind, namespace, name], &it.message);
-    }
-    for it in status.volumes.iter().filter(|it| it.source.is_saved() && it.message.ends_with('`')) {
-        let (namespace, name) = it.claim.split_once('/').unwrap_or_default();
-        add(ObjectOutcome::Create, true, ["PersistentVolumeClaim", namespace, name], &it.message);
-    }
-
-    // The warning about revoked access ends with the one about the grant.
-    let is_repeated = |it: &Remark| {
-        let mut same = all.iter().filter(|of| (&of.site, &of.object) == (&it.site, &it.object));
-        same.any(|of| of.message.len() > it.message.len() && of.message.ends_with(&it.message))
-    };
-    Vec::from_iter(
-        all.iter().filter(|it| it.weight != Weight::Warning || !is_repeated(it)).cloned(),
-    )
+    all
 }
 
-/// A command at the end of a message gets its own line.
-fn without_command(message: &str) -> (&str, Option<&str>) {
-    match message.strip_suffix('`').and_then(|it| it.rsplit_once('`')) {
-        Some((text, command)) => (text.trim_end(), Some(command)),
-        None => (message, None),
-    }
+fn is_later(group: &ObjectGroup) -> bool {
+    matches!(group.outcome, ObjectOutcome::Missing | ObjectOutcome::Changed)
 }
 
 #[derive(Default)]
@@ -177,21 +172,19 @@ struct Group {
 pub fn render(remarks: &[Remark], others: Vec<Task>, more: &str) -> String {
     let mut reasons: BTreeMap<_, BTreeMap<String, Group>> = BTreeMap::new();
     for it in remarks {
-        let message = with_flags(&it.message);
-        let (text, command) = without_command(&message);
-        // Most tenants have one namespace with their own name. A command needs it.
-        let plain = |text: &str| match text.contains("kubectl ") || it.site.is_empty() {
-            true => text.to_owned(),
-            false => {
-                text.replace(&format!("/{}/", it.site), " ").replace(&format!(" {}/", it.site), " ")
-            }
+        // Tenants whose messages differ only in their own name share a task. A command needs that name.
+        let text = match it.site.is_empty() || it.message.contains('`') {
+            true => it.message.clone(),
+            false => it
+                .message
+                .replace(&format!("/{}/", it.site), " ")
+                .replace(&format!(" {}/", it.site), " "),
         };
 
-        let group =
-            reasons.entry((it.weight, &it.reason)).or_default().entry(plain(text)).or_default();
+        let group = reasons.entry((it.weight, &it.reason)).or_default().entry(text).or_default();
         group.sites.extend((!it.site.is_empty()).then(|| it.site.clone()));
-        group.objects.extend(it.object.as_deref().map(plain));
-        group.commands.extend(command.map(str::to_owned));
+        group.objects.extend(it.object.clone());
+        group.commands.extend(it.command.clone());
     }
 
     let mut tasks = vec![];
@@ -217,8 +210,7 @@ pub fn render(remarks: &[Remark], others: Vec<Task>, more: &str) -> String {
     tasks.extend(others);
 
     let note = |it: &Task| {
-        let first_sentence = it.text.split(". ").next().unwrap_or_default();
-        let text = format!("{}: {first_sentence}", screen::names(&it.sites, it.count, 30));
+        let text = format!("{}: {}", screen::names(&it.sites, it.count, 30), it.text);
         screen::cut(&format!("Note: {}", text.trim_start_matches(": ")), WIDTH) + "\n"
     };
     String::from_iter(notes.iter().take(MAX_NOTES).map(note)) + &screen::numbered(&tasks)

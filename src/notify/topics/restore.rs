@@ -64,7 +64,7 @@ impl Restore {
                 let fields = json!({ "objects": last.objects, "missing": last.left_out });
                 let notification = Notification::new(MessageEvent::SiteRestored, fields);
                 // A recipient of an earlier update gets the completion regardless of its age.
-                let occurred = Some(last.verified_time).filter(|_| history.last().is_none());
+                let occurred = history.last().is_none().then_some(last.verified_time);
                 let is_sent = history.has(MessageEvent::SiteRestored, "");
                 return (!is_sent).then_some(Notification { occurred, ..notification });
             }

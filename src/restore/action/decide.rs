@@ -44,27 +44,17 @@ pub fn decide(rules: &Rules, key: &ObjectKey, subject: Subject<'_>) -> Action {
 
         Subject::Existing(object) => existing(rules, key, object),
 
-        Subject::Claim(Ok(what)) => Action::Swap(what.clone()),
-        Subject::Claim(Err(why)) => Action::Refuse(Reason::RollbackRefused, why.clone()),
-
-        Subject::Added { live, fingerprint: planned, need } => {
-            match (live.filter(|it| !is_deleting(it)), need) {
-                (None, _) => Action::Nothing,
-                (Some(live), _)
-                    if !is_removable(key, live) || fingerprint(live, true) != planned =>
-                {
-                    conflict("it has changed during the undo")
-                }
-                (_, Err((reason, why))) => Action::Refuse(*reason, why.clone()),
-                (_, Ok(Some(why))) => keep(Reason::ChangesNotUndone, why),
-                (_, Ok(None)) => Action::Remove,
+        Subject::Added { live, fingerprint: planned } => match live.filter(|it| !is_deleting(it)) {
+            None => Action::Nothing,
+            Some(live) if is_removable(key, live) && fingerprint(live, true) == planned => {
+                Action::Remove
             }
-        }
+            Some(_) => conflict("it has changed during the undo"),
+        },
 
-        Subject::Outdated { place, can_roll: true, .. }
-            if rules.restarts || matches!(place, Place::Redeployed | Place::Retried) =>
-        {
-            Action::Restart
+        Subject::Outdated { can_roll: true, .. } => Action::Restart,
+        Subject::Outdated { is_awaited: true, advice, .. } => {
+            Action::Refuse(Reason::RestartNeeded, advice.to_owned())
         }
         Subject::Outdated { advice, .. } => keep(Reason::RestartNeeded, advice),
     }
@@ -127,7 +117,7 @@ fn existing(rules: &Rules, key: &ObjectKey, object: &Existing<'_>) -> Action {
             conflict(CHANGED_AGAIN)
         }
         _ if !has_consent => conflict(format!(
-            "was recreated with another value in {}; to get the original back, undo again with spec.revert",
+            "was recreated with another value in {}; to get the original back, undo again with spec.revert (--revert)",
             paths(&fields::changed(target, live))
         )),
         _ => Action::Overwrite,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::Reason;
 use crate::restore::job::Overwrite;
 
 pub enum Subject<'a> {
@@ -17,19 +16,16 @@ pub enum Subject<'a> {
         obstacle: Option<String>,
     },
     Existing(&'a Existing<'a>),
-    /// A PVC that needs another volume, with the plan or the refusal of its rollback.
-    Claim(&'a Result<String, String>),
     /// An object that the undone events have added.
     Added {
         live: Option<&'a Value>,
         fingerprint: &'a str,
-        /// Why something else needs it, or why nothing may be removed.
-        need: Result<Option<&'a String>, &'a (Reason, String)>,
     },
     /// A workload with Pods that hold a bad value. `advice` says how to restart it by hand.
     Outdated {
-        place: Place,
         can_roll: bool,
+        /// Whether the recovery is incomplete until somebody has restarted it.
+        is_awaited: bool,
         advice: &'a str,
     },
 }

@@ -1,6 +1,6 @@
 //! The vocabulary of every recovery. [`decide`] turns the wanted and the live state of one object into
-//! an [`Action`]. A dry run prints the actions, a run applies them, and a Site is verified when
-//! deciding again finds none. Pure.
+//! an [`Action`]. A Site's plan consists of these, and the Site is verified when deciding again finds
+//! none. Pure.
 
 pub mod decide;
 pub mod facts;

@@ -9,8 +9,6 @@ pub struct Rules {
     pub differing: Differing,
     /// Applies to a differing object in a namespace that was lost.
     pub on_conflict: OnConflict,
-    /// Whether workloads that hold outdated values are restarted.
-    pub restarts: bool,
 }
 
 /// What the archive of a job contains.
@@ -57,7 +55,7 @@ impl Rules {
         };
         let sites = if spec.source.store.is_some() { Sites::Lost } else { Sites::Named };
 
-        Self { archive, sites, differing, on_conflict: spec.on_conflict, restarts: spec.restart }
+        Self { archive, sites, differing, on_conflict: spec.on_conflict }
     }
 
     pub fn has_backup(&self) -> bool {

@@ -8,7 +8,7 @@ pub struct ClaimPolicy {
     rules: Vec<ClaimRule>,
     /// Whether `afterRestore` hooks will run.
     runs_hooks: bool,
-    accepts_loss: bool,
+    pub accepts_loss: bool,
     /// The volumes that earlier Restores reported as missing.
     missing: Vec<RestoredVolume>,
 }
@@ -23,15 +23,10 @@ impl ClaimPolicy {
         }
     }
 
-    /// Returns the content type of a PVC, given as `namespace/name`. A Site with hooks but no rules
-    /// predates the rules, and may rely on its hooks.
+    /// Returns the content type of a PVC, given as `namespace/name`.
     pub fn content(&self, claim: &str) -> ClaimContent {
         let (namespace, name) = claim.split_once('/').unwrap_or_default();
-        match ClaimRule::content_of(&self.rules, namespace, name) {
-            Some(content) => content,
-            None if self.rules.is_empty() && self.runs_hooks => ClaimContent::FilledByHook,
-            None => ClaimContent::Data,
-        }
+        ClaimRule::content_of(&self.rules, namespace, name).unwrap_or(ClaimContent::Data)
     }
 
     /// Whether the volume lacks data that the tenant needs, and the loss has not been accepted.
@@ -81,7 +76,8 @@ mod tests {
         assert!(!declared.allows("a/db", Unknown, true), "the hook would overwrite newer data");
         assert!(!ClaimPolicy { runs_hooks: false, ..declared }.allows("a/db", Empty, false));
         assert!(
-            ClaimPolicy { runs_hooks: true, ..ClaimPolicy::default() }.allows("a/db", Empty, false)
+            !ClaimPolicy { runs_hooks: true, ..ClaimPolicy::default() }
+                .allows("a/db", Empty, false)
         );
         assert!(
             ClaimPolicy { accepts_loss: true, ..ClaimPolicy::default() }

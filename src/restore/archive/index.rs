@@ -1,4 +1,4 @@
-//! Indexes an archive without keeping its objects, at a few hundred bytes per object. The index is
+//! Indexes an archive, at a few hundred bytes per object. The index is
 //! built by reading the whole archive, and every later pass is checked against it. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -81,6 +81,8 @@ pub struct Index {
     pub earlier: Vec<Earlier>,
     /// The objects that come from an earlier backup, with the time of that backup.
     pub earlier_times: HashMap<ObjectKey, Time>,
+    /// The objects of a small archive, so that no later pass waits for the store.
+    pub entries: Option<Vec<RawEntry>>,
     /// The earlier backups that are unreadable. The site is incomplete without them.
     pub unreadable: Vec<RestoreFailure>,
 }
@@ -212,6 +214,7 @@ impl IndexBuilder {
             derived: HashMap::new(),
             earlier: vec![],
             earlier_times: HashMap::new(),
+            entries: None,
             unreadable: vec![],
         };
         Self {
@@ -445,7 +448,7 @@ pub fn notice(
 ) -> RestoreFailure {
     let namespace = key.namespace.iter().map(|namespace| format!("{namespace}/"));
     let path = namespace.collect::<String>() + &key.name;
-    failure(site, Some(format!("{api_version} {} {path}", key.kind)), reason, message)
+    failure(site, Some(format!("{api_version} {} {path}", key.kind)), reason, message).about(key)
 }
 
 /// Returns the PVC that an archived VolumeSnapshot was taken from. Returns `None` for other kinds

@@ -9,6 +9,7 @@ use super::transform;
 use crate::cluster::objects::defaults;
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
+use crate::cluster::objects::external::{keeps_data, stands_for_data};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::kinds::{StatusRule, Time, names};
@@ -87,8 +88,12 @@ pub struct Item {
     pub status: bool,
     /// Whether the status of a Job or custom resource shows that it had finished.
     pub ended: bool,
+    /// Whether a controller derives it from other objects.
+    pub is_derived: bool,
     /// Whether it is an unfinished Job or Pod that runs again when it is created.
     pub runs: bool,
+    /// Whether its deletion makes its controller delete the data that it stands for.
+    pub takes_data: bool,
     /// The number of ready Pods, for a workload that was not ready.
     pub ready_pods: i64,
     /// Since when a workload without a ready Pod had been in that state.
@@ -102,6 +107,7 @@ impl Item {
     pub fn of(entry: &RawEntry, site: &str, rules: &[StatusRule]) -> Self {
         let text = entry.object.get();
         let archived = digest(&entry.digest);
+        let ObjectKey { group, kind, .. } = &entry.key;
         let mut item = Self {
             api_version: Arc::default(),
             state: entry.state,
@@ -117,7 +123,9 @@ impl Item {
             volume_name: None,
             seed: None,
             uid: None,
+            is_derived: entry.derived,
             runs: false,
+            takes_data: stands_for_data(group, kind) && !keeps_data(group, kind, &entry.object()),
             status: false,
             ended: false,
             ready_pods: 0,

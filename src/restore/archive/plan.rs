@@ -41,6 +41,16 @@ pub fn matches(selector: &ObjectSelector, key: &ObjectKey) -> bool {
     inside || selector.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name)
 }
 
+/// An empty `include` selects every object.
+pub fn is_selected(
+    include: &[ObjectSelector],
+    exclude: &[ObjectSelector],
+    key: &ObjectKey,
+) -> bool {
+    (include.is_empty() || include.iter().any(|it| matches(it, key)))
+        && !exclude.iter().any(|it| matches(it, key))
+}
+
 /// Whether a selector has the name of an object. That of its namespace is not enough.
 pub fn is_named(include: &[ObjectSelector], key: &ObjectKey) -> bool {
     let mut by_name = include.iter().filter(|it| it.name.is_some());
@@ -114,12 +124,14 @@ impl Plan {
         let is_container = |key: &ObjectKey| is_site(key) || key.is("", "Namespace");
         let keys = || self.index.items.keys().filter(|key| !is_site(key));
         let mut messages = vec![];
-        for (field, all) in [("include", include), ("exclude", exclude)] {
+        for (field, flag, all) in
+            [("include", "--object", include), ("exclude", "--exclude", exclude)]
+        {
             for selector in all {
                 let objects = keys().filter(|key| matches(selector, key)).count();
                 if objects == 0 && *of_one {
                     messages.push(format!(
-                        "spec.{field} ({selector}) matches no object in this backup"
+                        "spec.{field} ({flag}) with {selector} matches no object in this backup"
                     ));
                 } else if objects > 0 && field == "exclude" {
                     messages.push(format!(
@@ -198,29 +210,43 @@ impl Plan {
             && self.claims.lacks_data(&claim.claim_name(), VolumeSource::Empty)
     }
 
-    /// Describes a missing object. A workload must not be created while its PVC is `missing` too.
+    /// Whether an object was deleted in this cluster together with data that no backup has. The data of a
+    /// custom resource with its own PVCs or Pods returns with those.
+    pub fn returns_empty(&self, key: &ObjectKey) -> bool {
+        self.item(key).is_some_and(|it| it.takes_data)
+            && self.surviving_namespaces.is_some()
+            && !self.claims.accepts_loss
+            && !self.index.serving.contains_key(key)
+            && self.index.claims.values().all(|it| it.controller.as_ref() != Some(key))
+    }
+
+    /// Describes a missing object. `claims` are missing too.
     pub fn missing<'a>(
         &self,
-        entry: &RawEntry,
-        missing: impl Iterator<Item = &'a ObjectKey>,
+        key: &ObjectKey,
+        claims: impl Iterator<Item = &'a ObjectKey>,
     ) -> Subject<'static> {
-        let workload = &entry.key;
+        Subject::Missing {
+            place: self.place(key),
+            has_ended: self.item(key).is_some_and(|it| it.ended),
+            is_derived: self.item(key).is_some_and(|it| it.is_derived),
+            obstacle: self.lacking_claim(key, claims),
+        }
+    }
+
+    /// Returns why a workload must not be created while one of these objects is missing.
+    pub fn lacking_claim<'a>(
+        &self,
+        workload: &ObjectKey,
+        missing: impl Iterator<Item = &'a ObjectKey>,
+    ) -> Option<String> {
         let claim = missing.filter(|key| key.is_pvc()).find(|claim| {
             self.index.would_create(workload, claim)
                 || self.needs_data(claim) && self.index.workloads_of(claim).any(|it| it == workload)
-        });
-        let describe = |claim| {
-            format!(
-                "not restored, because {claim} is missing and the workload would lack its data; restore that PVC too"
-            )
-        };
-
-        Subject::Missing {
-            place: self.place(workload),
-            has_ended: self.item(workload).is_some_and(|it| it.ended),
-            is_derived: entry.derived,
-            obstacle: claim.map(describe),
-        }
+        })?;
+        Some(format!(
+            "not restored, because {claim} is missing and the workload would lack its data; restore that PVC too"
+        ))
     }
 
     pub fn leave_out(&mut self, key: &ObjectKey) {
@@ -363,7 +389,10 @@ impl Plan {
     }
 
     pub fn notice(&self, key: &ObjectKey, reason: Reason, message: String) -> RestoreFailure {
-        let api_version = self.item(key).map(|item| item.api_version.clone()).unwrap_or_default();
+        let item = self.item(key).or_else(|| self.index.items.get(key));
+        let Some(api_version) = item.map(|item| item.api_version.clone()) else {
+            return failure(&self.name, Some(key.displayed()), reason, message).about(key);
+        };
         notice(&self.name, key, &api_version, reason, message)
     }
 

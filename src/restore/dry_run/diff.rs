@@ -2,35 +2,29 @@
 //! report cannot contain a value.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::RandomState;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::catalogue::{entries, reported};
 use super::tally::Tally;
-use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::defaults::{self, normalized};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::writers;
 use crate::cluster::objects::pages::Freshness;
-use crate::cluster::objects::routine::changes::with_routine_fields;
-use crate::cluster::objects::routine::fields::parts;
 use crate::cluster::objects::site_objects::Walk;
 use crate::cluster::{by_name, chain};
-use crate::kinds::format::listed;
 use crate::kinds::{ObjectOutcome, Reason, ReportOptions, Time};
 use crate::restore::archive::Selection;
 use crate::restore::archive::plan::matches;
+use crate::restore::plan::wording::{fields, outline};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::namespaces::belongs_to;
 use crate::restore::source::selection::{SourceError, store_error};
-use crate::store::{CatalogueEntry, Expected, RawEntry};
-
-const FIELDS_SHOWN: usize = 8;
+use crate::store::{CatalogueEntry, Expected};
 
 /// Receives the key and the digest of each object, and a function that returns the object.
 type Visitor<'a> = &'a mut (dyn FnMut(&ObjectKey, &str, &dyn Fn() -> Value) + Send);
@@ -67,7 +61,7 @@ pub async fn compare(
         if outcome == ObjectOutcome::Changed && tally.lists(key, outcome) {
             changed.insert(key.clone(), outline(&normalized(object()), &hasher));
         }
-        tally.add(key, outcome, "");
+        tally.add(key, outcome);
     };
     match &to {
         Some(to) => read_backup(context, to, visit).await?,
@@ -75,7 +69,7 @@ pub async fn compare(
     }
     let mut missing: Vec<ObjectKey> = digests.into_keys().collect();
     missing.sort();
-    missing.iter().for_each(|key| tally.add(key, ObjectOutcome::Missing, ""));
+    missing.iter().for_each(|key| tally.add(key, ObjectOutcome::Missing));
     if changed.is_empty() {
         return Ok(());
     }
@@ -90,39 +84,6 @@ pub async fn compare(
 /// Returns a digest that does not depend on whether defaults were written.
 fn comparable(key: &ObjectKey, digest: &str, object: &dyn Fn() -> Value) -> String {
     if defaults::vary(key) { object_digest(&normalized(object())) } else { digest.to_owned() }
-}
-
-/// Names the fields in which two versions of an object differ.
-pub fn changed_fields(old: &Value, new: &Value) -> String {
-    let hasher = RandomState::new();
-    let [old, new] = [old, new].map(|it| outline(&normalized(it.clone()), &hasher));
-    fields(&old, &new)
-}
-
-/// Names the fields that an undo would change back, and their field managers.
-pub fn describe_change(earlier: &RawEntry, live: &Value, is_autoscaled: bool) -> String {
-    let old = with_routine_fields(&earlier.object(), live, is_autoscaled);
-    let new = canonical_form(live.clone());
-    let before: Value = earlier.live.as_ref().and_then(|it| it.read()).unwrap_or_default();
-    let managers = match &writers(&before, live, &differing_fields(&old, &new))[..] {
-        [] => "an unknown client".to_owned(),
-        known => known.join(" and "),
-    };
-    format!("{managers} changed {}", changed_fields(&old, &new))
-}
-
-fn fields(old: &Value, new: &Value) -> String {
-    let paths: Vec<String> = differing_fields(old, new).iter().map(|path| path.join(".")).collect();
-    if paths.is_empty() { "the order of a list".to_owned() } else { listed(&paths, FIELDS_SHOWN) }
-}
-
-/// Replaces each value with a hash. A list of named items, such as containers, becomes a map, so that
-/// a path can name the item.
-fn outline(value: &Value, hasher: &RandomState) -> Value {
-    match parts(Some(value)) {
-        Some(all) => all.into_iter().map(|(name, it)| (name, outline(it, hasher))).collect(),
-        None => json!(hasher.hash_one(value.to_string())),
-    }
 }
 
 fn is_selected(Selection { include, exclude, .. }: &Selection, key: &ObjectKey) -> bool {
@@ -206,19 +167,4 @@ async fn read_site(
         visit(&it.key, &it.digest, &|| it.form.clone());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_fields_and_list_items_but_no_values() {
-        let object = |image: &str, key: &str| {
-            json!({"data": {"key": key, "same": "x"}, "spec": {"args": [key],
-                "containers": [{"name": "web", "image": image}, {"name": "log", "image": "log:1"}]}})
-        };
-        let changed = changed_fields(&object("web:1", "hunter2"), &object("web:2", "hunter3"));
-        assert_eq!(changed, "data.key, spec.args, spec.containers.web.image");
-    }
 }

@@ -1,10 +1,8 @@
-//! Groups the plan of an undo, so that a fleet's objects fit into one status. Pure.
+//! Groups the objects of a plan, so that a fleet's objects fit into one status. Pure.
 
 use std::collections::BTreeMap;
 
-use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::format::{MAX_NAME_BYTES, displayed};
-use crate::kinds::{ObjectGroup, ObjectOutcome, ReportedObject, UndoReport};
+use crate::kinds::{ObjectGroup, ObjectOutcome, UndoReport};
 
 const MAX_BYTES: usize = 600_000;
 /// This part is left for refusals and warnings.
@@ -20,28 +18,24 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub fn add(&mut self, key: &ObjectKey, object: ReportedObject) {
-        let ReportedObject { outcome, message, warning, .. } = object;
-        let group = ObjectGroup {
-            kind: key.qualified_kind(),
-            name: displayed(&key.name, MAX_NAME_BYTES),
-            namespaces: vec![],
-            outcome,
-            message,
-            warning,
-        };
-        let mut bytes = key.namespace.as_ref().map_or(0, |it| it.len() + r#""","#.len());
+    pub fn add(&mut self, group: ObjectGroup, namespace: Option<String>) {
+        let mut bytes = namespace.as_ref().map_or(0, |it| it.len() + r#""","#.len());
         if !self.namespaces.contains_key(&group) {
             bytes += GROUP_BYTES + group.kind.len() + group.name.len() + group.message.len();
+            bytes += group.command.as_ref().map_or(0, String::len);
         }
 
-        let reserved = if warning || outcome == ObjectOutcome::Refuse { 0 } else { RESERVED_BYTES };
+        let reserved = if group.warning || group.outcome == ObjectOutcome::Refuse {
+            0
+        } else {
+            RESERVED_BYTES
+        };
         if self.bytes + bytes + reserved > MAX_BYTES {
             self.report.omitted += 1;
             return;
         }
         self.bytes += bytes;
-        self.namespaces.entry(group).or_default().extend(key.namespace.clone());
+        self.namespaces.entry(group).or_default().extend(namespace);
     }
 
     pub fn finish(self) -> UndoReport {
@@ -63,15 +57,16 @@ mod tests {
             let mut groups = Groups::default();
             for number in 0..sites * 20 {
                 let namespace = format!("tenant-{}", number / 20);
-                let key =
-                    ObjectKey::new("", "Secret", Some(&namespace), &(number % 20).to_string());
-                let object = ReportedObject {
-                    object: key.to_string(),
+                let group = ObjectGroup {
                     outcome: ObjectOutcome::Create,
+                    kind: "Secret".to_owned(),
+                    name: (number % 20).to_string(),
                     message: String::new(),
-                    warning: key.name == "0",
+                    command: None,
+                    warning: number % 20 == 0,
+                    namespaces: vec![],
                 };
-                groups.add(&key, object);
+                groups.add(group, Some(namespace));
             }
 
             let report = groups.finish();

@@ -3,39 +3,52 @@
 mod catalogue;
 mod diff;
 mod groups;
-mod preview;
+mod rehearsal;
+mod report;
+mod site;
 mod sites;
 mod tally;
 
+use futures::{StreamExt, stream};
 use http::{Method, Request};
 use kube::client::Body;
 use kube::runtime::controller::Action;
 use kube::{Api, Client};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
 use tower::BoxError;
 
-use self::groups::Groups;
+use self::report::{Listed, Report, Row};
 use self::tally::Tally;
-use super::job::{SitePhase, failure};
+use super::consent::{Remembered, Writes};
+use super::job::{Job, SitePhase, failure};
+use super::plan::wording::nothing_to_revert;
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
 use super::site::policies::stored::State;
+use super::site::prepare::ExistingSites;
 use super::source::selection::SourceError;
-use super::source::{self, Facts};
-use super::timeline;
+use super::source::{self, Facts, RestoreScope};
+use super::{new_claim, timeline};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Result, write_status};
+use crate::kinds::format::counted;
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportType,
-    Restore, RestoreFailure, RestoreStatus, UndoSource, names,
+    ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportOptions,
+    ReportType, Restore, RestoreFailure, RestoreStatus, UndoSource, names,
 };
-use crate::restore::action::rules::{Differing, Sites};
-use crate::restore::new_claim;
-use crate::restore::site::creation::nothing_to_revert;
+use crate::restore::action::rules::Sites;
 
 const MAX_ENTRIES: usize = 100;
+/// The number of Sites that are planned at once. Most of that time is spent waiting for the store.
+const MAX_PLANNING: usize = 32;
 
 /// Ends in one reconcile. Whatever a real Restore would wait for is reported as a failure.
-pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Action> {
+pub async fn reconcile(
+    mut context: RestoreContext,
+    facts: Facts,
+    remembered: &Mutex<Remembered>,
+) -> Result<Action> {
     let restore = &facts.restore;
     if restore.has_ended() {
         return Ok(Action::await_change());
@@ -43,67 +56,56 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     let api: Api<Restore> = Api::all(context.cluster.client.clone());
     store_nothing(&mut context);
     let start_time = Some(context.cluster.now());
-    let mut tally = Tally::new(context.is_partial());
-    let is_fleet = context.rules.sites == Sites::Lost && restore.spec.report.is_none();
-    tally.groups = (!context.rules.has_backup() || is_fleet).then(Groups::default);
-    let unreadable =
-        if is_fleet { context.read_policies().await.unwrap_or_default() } else { vec![] };
-    let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
-        Some(source) if source.timeline.is_some() => {
-            list_entries(&context, source, &mut tally).await
+
+    let listed = restore.spec.source.recycle_bin.as_ref().filter(|it| it.timeline.is_some());
+    let mut status = match (listed, &restore.spec.report) {
+        (Some(source), _) => list_entries(&context, source).await,
+        (None, Some(options)) => Box::pin(report(&context, restore, options)).await,
+        (None, None) => {
+            let (status, writes) = Box::pin(plan(&context, &facts)).await;
+            remembered.lock().add(writes);
+            status
         }
-        _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
     };
 
-    for (name, _) in context.policies.lock().await.iter().filter(|(_, it)| it.1 == State::Created) {
-        tally.add(
-            &ObjectKey::new(names::GROUP, "DeletionPolicy", None, name),
-            ObjectOutcome::Create,
-            "",
-        );
-    }
-    notices.extend([unreadable, context.policy_notices().await].concat());
-
-    let (now, generation) = (context.cluster.now(), restore.metadata.generation);
-    let refused = tally.count(ObjectOutcome::Refuse);
-    let (outcome, reason, message) = match failures.first() {
-        Some(first) => (ConditionStatus::False, Reason::DryRunFailed, first.message.clone()),
-        None if refused > 0 => (ConditionStatus::False, Reason::DryRunFailed, tally.summary()),
-        None => (ConditionStatus::True, Reason::DryRun, tally.summary()),
+    let report = status.report.get_or_insert_default();
+    let is_refused = report.counts.iter().any(|it| it.outcome == ObjectOutcome::Refuse);
+    let summary = summary(report, status.undo.is_some());
+    let (outcome, reason, message) = match status.failures.first() {
+        Some(first) => (ConditionStatus::False, Reason::DryRunFailed, first.in_words()),
+        None if is_refused => (ConditionStatus::False, Reason::DryRunFailed, summary),
+        None => (ConditionStatus::True, Reason::DryRun, summary),
     };
-    notices.truncate(MAX_ENTRIES);
-    failures.truncate(MAX_ENTRIES);
-    let mut status = RestoreStatus {
+
+    let now = context.cluster.now();
+    let generation = restore.metadata.generation;
+    status.notices.truncate(MAX_ENTRIES);
+    status.failures.truncate(MAX_ENTRIES);
+    status = RestoreStatus {
         observed_generation: generation,
         start_time,
         completion_time: Some(now),
-        failures,
-        notices,
-        volumes: super::decide::limited(&tally.volumes),
-        undo: tally.groups.take().map(Groups::finish),
-        report: Some(DryRunReport {
-            digest: restore.spec.report.is_none().then(|| tally.digest()),
-            ..tally.finish()
-        }),
-        ..RestoreStatus::default()
+        ..status
     };
     status.conditions.set(ConditionType::Succeeded, outcome, reason, message, generation, now);
     write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
     Ok(Action::await_change())
 }
 
-/// Returns why a Restore must not start, if its plan is no longer the confirmed one.
-pub async fn check_consent(mut context: RestoreContext, facts: &Facts) -> Option<SourceError> {
-    let confirmed = facts.restore.spec.confirm_plan.as_ref()?;
-    source::scope(facts).ok()?;
+fn summary(report: &DryRunReport, has_groups: bool) -> String {
+    let parts = match report.totals() {
+        totals if !totals.is_empty() => format!("{totals}; "),
+        _ if has_groups => String::new(),
+        _ => format!("{}; ", counted(report.backups.len(), "backup")),
+    };
+    format!("{parts}nothing was changed; see status.{}", if has_groups { "undo" } else { "report" })
+}
 
+/// Plans a Restore whose dry run this operator does not remember, and returns its writes.
+pub async fn writes(mut context: RestoreContext, facts: &Facts) -> Result<Writes, SourceError> {
+    source::scope(facts)?;
     store_nothing(&mut context);
-    let mut tally = Tally::default();
-    run(&context, facts, &mut tally).await;
-
-    let why = "it would now overwrite, swap or remove other objects than in the confirmed plan, so nothing was changed. Review the plan again";
-    (tally.digest() != *confirmed)
-        .then(|| SourceError::Refused(Reason::NothingToRestore, why.to_owned()))
+    Ok(Box::pin(plan(&context, facts)).await.1)
 }
 
 fn store_nothing(context: &mut RestoreContext) {
@@ -113,94 +115,137 @@ fn store_nothing(context: &mut RestoreContext) {
     context.cluster.bulk = context.cluster.client.clone();
 }
 
-/// Returns the failures and the notices.
-async fn list_entries(
-    context: &RestoreContext,
-    source: &UndoSource,
-    tally: &mut Tally,
-) -> (Vec<RestoreFailure>, Vec<RestoreFailure>) {
+async fn list_entries(context: &RestoreContext, source: &UndoSource) -> RestoreStatus {
     match Box::pin(timeline::report(&context.cluster, &context.store, source)).await {
-        Ok((report, choice)) => {
-            tally.groups.get_or_insert_default().report = report;
-            (choice.failures, choice.notices)
+        Ok((report, choice)) => RestoreStatus {
+            undo: Some(report),
+            failures: choice.failures,
+            notices: choice.notices,
+            ..RestoreStatus::default()
+        },
+        Err(error) => {
+            RestoreStatus { failures: vec![source_failure("", error)], ..RestoreStatus::default() }
         }
-        Err(error) => (vec![source_failure("", error)], vec![]),
     }
 }
 
-async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<RestoreFailure> {
-    let spec = &facts.restore.spec;
-    if let (Some(options), Some(sites)) = (&spec.report, &spec.source.sites) {
-        let id = sites.ids.first().map_or("", String::as_str);
-        let done = match options.type_ {
-            ReportType::Backups => {
-                catalogue::list(&context.cluster, &context.store, id, sites.at_time, tally).await
-            }
-            ReportType::Diff => diff::compare(context, id, sites.at_time, options, tally).await,
-        };
-        return done.err().map(|error| source_failure(id, error)).into_iter().collect();
-    }
-    if spec.report.is_some() {
-        let listed = catalogue::list_sites(&context.store, tally).await;
-        return Vec::from_iter(listed.err().map(|error| source_failure("", error)));
-    }
-    if let Some(volume) = &spec.volume {
-        let key = new_claim::key(volume);
-        return match new_claim::preview(context, facts).await {
-            Ok(result) => {
-                tally.add(&key, ObjectOutcome::Create, &result.message);
-                tally.volumes.push(result);
-                vec![]
-            }
-            Err((reason, why)) => vec![failure("", Some(key.to_string()), reason, why)],
-        };
-    }
-    tally.sites = Some(Default::default());
-    let scope = match source::scope(facts) {
-        Ok(scope) => scope,
-        Err(error) => return vec![source_failure("", error)],
+async fn report(
+    context: &RestoreContext,
+    restore: &Restore,
+    options: &ReportOptions,
+) -> RestoreStatus {
+    let mut tally = Tally::new(context.is_partial());
+    let sites = restore.spec.source.sites.as_ref();
+    let id = sites.and_then(|it| it.ids.first()).map_or("", String::as_str);
+
+    let done = match (sites, options.type_) {
+        (None, _) => catalogue::list_sites(&context.store, &mut tally).await,
+        (Some(sites), ReportType::Backups) => {
+            catalogue::list(&context.cluster, &context.store, id, sites.at_time, &mut tally).await
+        }
+        (Some(sites), ReportType::Diff) => {
+            diff::compare(context, id, sites.at_time, options, &mut tally).await
+        }
     };
-    if let Some(groups) = &mut tally.groups {
-        groups.report.sites = scope.jobs.len() as i64;
-        groups.report.confirm = facts.choice.iter().flatten().find_map(|it| it.confirm.clone());
+    let failures = Vec::from_iter(done.err().map(|error| source_failure(id, error)));
+    RestoreStatus { report: Some(tally.finish()), failures, ..RestoreStatus::default() }
+}
+
+async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes) {
+    let mut report = Report::default();
+    let mut notices = source::notices(facts);
+    if context.rules.sites == Sites::Lost {
+        notices.extend(context.read_policies().await.unwrap_or_default());
     }
+
+    let failures = match (&facts.restore.spec.volume, source::scope(facts)) {
+        (Some(volume), _) => {
+            let key = new_claim::key(volume);
+            match new_claim::preview(context, facts).await {
+                Ok(result) => {
+                    let rows = vec![Row::new(&key, ObjectOutcome::Create, &result.message)];
+                    let site = key.namespace.as_deref().unwrap_or_default();
+                    report.add_site(
+                        site,
+                        Listed { rows, volumes: vec![result], ..Listed::default() },
+                    );
+                    vec![]
+                }
+                Err((reason, why)) => {
+                    vec![failure("", Some(key.to_string()), reason, why).about(&key)]
+                }
+            }
+        }
+        (None, Ok(scope)) => plan_sites(context, scope, &mut report).await,
+        (None, Err(error)) => vec![source_failure("", error)],
+    };
+
+    for (name, _) in context.policies.lock().await.iter().filter(|(_, it)| it.1 == State::Created) {
+        let key = ObjectKey::new(names::GROUP, "DeletionPolicy", None, name);
+        report.add(Row::new(&key, ObjectOutcome::Create, ""));
+    }
+    notices.append(&mut report.notices);
+    notices.extend(context.policy_notices().await);
+    report.groups.report.confirm = facts.choice.iter().flatten().find_map(|it| it.confirm.clone());
+
+    let status = RestoreStatus {
+        failures,
+        notices,
+        volumes: super::decide::limited(&report.volumes),
+        report: Some(report.summary()),
+        undo: Some(report.groups.finish()),
+        ..RestoreStatus::default()
+    };
+    (status, report.writes)
+}
+
+/// Returns the failures.
+async fn plan_sites(
+    context: &RestoreContext,
+    scope: RestoreScope,
+    report: &mut Report,
+) -> Vec<RestoreFailure> {
     let refused = scope.failed.into_iter().flat_map(|site| match site.phase {
         SitePhase::Failed(failures) => failures,
         _ => vec![],
     });
-    let mut failures: Vec<RestoreFailure> = refused.collect();
-    let existing = match context.existing_sites(&scope.jobs.iter().collect::<Vec<_>>()).await {
+    let mut failures = Vec::from_iter(refused);
+    let jobs = &scope.jobs;
+    let existing = match context.existing_sites(&Vec::from_iter(jobs)).await {
         Ok(existing) => existing,
         Err(error) => return vec![failure("", None, Reason::Progressing, error.to_string())],
     };
-    for job in &scope.jobs {
-        let volumes = tally.volumes.len();
-        let previewed = preview::site(context, job, &existing, tally).await;
-        if let Some(sites) = &mut tally.sites {
-            sites.end_site(&job.name, &tally.volumes[volumes..]);
-        }
 
-        match previewed {
-            Ok(()) => {}
-            Err(Interrupted::Failed(more)) => failures.extend(more),
-            Err(Interrupted::Waiting(reason, why)) => {
-                failures.push(failure(
-                    &job.name,
-                    None,
-                    reason,
-                    format!("a restore would wait: {why}"),
-                ));
-            }
-        }
+    let plans =
+        stream::iter(0..jobs.len()).map(|at| Box::pin(plan_site(context, &jobs[at], &existing)));
+    let mut plans = plans.buffered(MAX_PLANNING).enumerate();
+    let mut is_pointless = true;
+    while let Some((at, (listed, more))) = plans.next().await {
+        is_pointless &= listed.is_pointless;
+        report.add_site(&jobs[at].name, listed);
+        failures.extend(more);
     }
 
-    let has_work = [ObjectOutcome::Create, ObjectOutcome::Revert, ObjectOutcome::Refuse]
-        .iter()
-        .any(|it| tally.count(*it) > 0);
-    if context.rules.differing == Differing::OverwriteNamed && !has_work && failures.is_empty() {
-        failures.extend(scope.jobs.iter().map(nothing_to_revert));
+    if is_pointless && failures.is_empty() {
+        failures.extend(jobs.iter().map(nothing_to_revert));
     }
     failures
+}
+
+async fn plan_site(
+    context: &RestoreContext,
+    job: &Job,
+    existing: &ExistingSites,
+) -> (Listed, Vec<RestoreFailure>) {
+    let mut listed = Listed::default();
+    let failures = match site::list(context, job, existing, &mut listed).await {
+        Ok(()) => vec![],
+        Err(Interrupted::Failed(failures)) => failures,
+        Err(Interrupted::Waiting(reason, why)) => {
+            vec![failure(&job.name, None, reason, format!("a restore would wait: {why}"))]
+        }
+    };
+    (listed, failures)
 }
 
 fn source_failure(site: &str, error: SourceError) -> RestoreFailure {
@@ -215,14 +260,19 @@ fn without_writes(inner: &Client) -> Client {
     let service = move |mut request: Request<Body>| {
         let inner = inner.clone();
         async move {
-            // A DELETE with a body ignores the options in its URL.
-            if ![Method::GET, Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
-                return Err(BoxError::from("a dry run deletes nothing"));
-            }
             if request.method() != Method::GET {
                 let (path, query) =
                     (request.uri().path(), request.uri().query().unwrap_or_default());
                 *request.uri_mut() = format!("{path}?dryRun=All&{query}").parse()?;
+            }
+            // Any other request has its options in its body, and ignores those in its URL.
+            if ![Method::GET, Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
+                let (head, body) = request.into_parts();
+                let body = body.collect_bytes().await?;
+                if serde_json::from_slice::<Value>(&body)?["dryRun"] != json!(["All"]) {
+                    return Err(BoxError::from("a dry run deletes nothing"));
+                }
+                request = Request::from_parts(head, Body::from(body));
             }
             inner.send(request).await.map_err(BoxError::from)
         }

@@ -26,8 +26,8 @@ use crate::hold::read::version_of;
 use crate::hold::volumes::{edit_for, hand_back};
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
-    Command, ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
-    RollbackStatus, RollbackVolume, SiteCounts, Time, names,
+    Command, ConditionStatus, ConditionType, Conditions, Reason, RestoreFailure, RestoreStatus,
+    RollbackStage, RollbackStatus, RollbackVolume, RollbackWait, SiteCounts, Time, names,
 };
 use crate::restore::backups;
 use crate::restore::decide::set_final_conditions;
@@ -59,6 +59,36 @@ pub struct Decision {
     pub requeue: Duration,
 }
 
+impl Decision {
+    fn waiting_for(mut self, wait: Option<RollbackWait>) -> Self {
+        self.status.rollback.iter_mut().for_each(|it| it.waits_for = wait);
+        self
+    }
+
+    /// Takes the success back, because the tenant does not serve with the volumes that it has got.
+    pub fn fail(&mut self, failures: Vec<RestoreFailure>, now: Time) {
+        let status = &mut self.status;
+        let done = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
+        let message = format!(
+            "{}. {done}",
+            failures.first().map(RestoreFailure::in_words).unwrap_or_default()
+        );
+
+        let generation = status.observed_generation;
+        set_final_conditions(
+            &mut status.conditions,
+            false,
+            Reason::TenantDown,
+            &message,
+            generation,
+            now,
+        );
+        status.sites = Some(SiteCounts { total: 1, failed: 1, ..SiteCounts::default() });
+        status.failures = failures;
+        self.event = Some(EventRecord::warning(Reason::TenantDown, message));
+    }
+}
+
 struct Decider<'a> {
     facts: &'a Facts,
     now: Time,
@@ -79,7 +109,8 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
 /// Reports a write that has failed. It is retried until the stage times out.
 pub fn blocked(facts: &Facts, error: &str, requeue: Duration, now: Time) -> Decision {
     let decider = Decider { facts, now };
-    if let Some(plan) = facts.plan().filter(|_| decider.is_stuck_on("retrying: ", GIVE_UP_SECONDS))
+    if let Some(plan) =
+        facts.plan().filter(|_| decider.is_stuck_on(RollbackWait::Write, GIVE_UP_SECONDS))
     {
         match plan.stage {
             RollbackStage::Reverting if let Some(decision) = decider.give_up(plan, error) => {
@@ -97,8 +128,9 @@ pub fn blocked(facts: &Facts, error: &str, requeue: Duration, now: Time) -> Deci
             _ => return decider.refuse(error),
         }
     }
-    let mut decision =
-        decider.running(facts.plan().cloned(), Reason::RollingBack, &format!("retrying: {error}"));
+    let mut decision = decider
+        .running(facts.plan().cloned(), Reason::RollingBack, &format!("retrying: {error}"))
+        .waiting_for(Some(RollbackWait::Write));
     if facts.restore.status.as_ref() != Some(&decision.status) {
         decision.event = Some(EventRecord::warning(Reason::RollingBack, error));
     }
@@ -119,22 +151,20 @@ impl Decider<'_> {
         (self.now.seconds_since(since) >= STAGE_TIMEOUT_SECONDS).then(|| {
             let last =
                 restore.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Succeeded));
-            let last =
-                last.map_or("", |it| it.message.split(": kubectl ").next().unwrap_or_default());
+            let last = match last {
+                Some(it) if it.reason == Reason::AwaitingConfirmation.as_str() => {
+                    "the plan was not confirmed"
+                }
+                other => other.map_or("", |it| &it.message),
+            };
             format!("no progress for {}: {last}", duration(STAGE_TIMEOUT_SECONDS))
         })
     }
 
-    /// Whether the stage is this old, and the last reconcile has reported the same. Downtime alone is no reason to give up.
-    fn is_stuck_on(&self, message: &str, seconds: i64) -> bool {
-        let last = self
-            .facts
-            .restore
-            .status
-            .as_ref()
-            .and_then(|it| it.conditions.get(ConditionType::Succeeded));
-        last.is_some_and(|it| it.message.starts_with(message))
-            && self.facts.plan().is_some_and(|it| self.now.seconds_since(it.stage_time) >= seconds)
+    /// Whether the stage is this old, and the last reconcile has waited for the same. Downtime alone is no reason to give up.
+    fn is_stuck_on(&self, wait: RollbackWait, seconds: i64) -> bool {
+        let plan = self.facts.plan().filter(|it| it.waits_for == Some(wait));
+        plan.is_some_and(|it| self.now.seconds_since(it.stage_time) >= seconds)
     }
 
     /// Leaves `Reverting`, unless something could then start a workload on a half-filled volume,
@@ -322,6 +352,11 @@ impl Decider<'_> {
         match turn(&facts.restore, plan, &facts.rollbacks) {
             Turn::Own => {}
             Turn::Wait(why) => return self.running(Some(plan.clone()), Reason::RollingBack, &why),
+            Turn::Follow(uid, why) => {
+                let mut decision = self.running(Some(plan.clone()), Reason::RollingBack, &why);
+                decision.status.rollback.iter_mut().for_each(|it| it.follows = Some(uid.clone()));
+                return decision;
+            }
             Turn::Yield(why) => return self.refuse(&why),
         }
         if let Some((reason, why)) = self.awaited() {
@@ -473,7 +508,7 @@ impl Decider<'_> {
         let limit = if is_stopping { STAGE_TIMEOUT_SECONDS } else { GIVE_UP_SECONDS };
         if reverts
             && effects.is_empty()
-            && self.is_stuck_on(&message, limit)
+            && self.is_stuck_on(RollbackWait::Claims, limit)
             && let Some(decision) = self.give_up(plan, &message)
         {
             return decision;
@@ -481,6 +516,7 @@ impl Decider<'_> {
         let stage_time = if reverts && !effects.is_empty() { self.now } else { plan.stage_time };
         let plan = &RollbackStatus { stage_time, ..plan.clone() };
         let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
+        let wait = effects.is_empty().then_some(RollbackWait::Claims);
         effects.extend(self.stop_backups());
         let message = match stop::describe_reversal(plan) {
             Some(reversal) => format!("{message}; {reversal}"),
@@ -489,7 +525,7 @@ impl Decider<'_> {
         Decision {
             effects,
             requeue,
-            ..self.running(Some(plan.clone()), Reason::RollingBack, &message)
+            ..self.running(Some(plan.clone()), Reason::RollingBack, &message).waiting_for(wait)
         }
     }
 
@@ -606,7 +642,7 @@ impl Decider<'_> {
         // A workload may take long to recover its data, but a Service follows its Pods soon.
         let awaits_service = facts.problems.first().is_some_and(|it| it.key.is("", "Service"));
         let gives_up = stop_cause.is_some()
-            || awaits_service && self.is_stuck_on(&facts.problems[0].to_string(), SERVICE_SECONDS);
+            || awaits_service && self.is_stuck_on(RollbackWait::Service, SERVICE_SECONDS);
         match (verdict(&outcome(facts, plan)), gives_up) {
             (Verdict::Failed(problems), _) => {
                 let why =
@@ -623,9 +659,9 @@ impl Decider<'_> {
                     format!("rolled back {}{lost}{undo}", listed(&claims, MAX_NAMED)),
                 )
             }
-            (Verdict::Waiting(why), false) => {
-                self.running(Some(plan.clone()), Reason::WaitingForReady, &(why + &warning))
-            }
+            (Verdict::Waiting(why), false) => self
+                .running(Some(plan.clone()), Reason::WaitingForReady, &(why + &warning))
+                .waiting_for(awaits_service.then_some(RollbackWait::Service)),
             (Verdict::Waiting(why), true) => {
                 let rival = self.rival(plan).map(|why| format!("; now {why}")).unwrap_or_default();
                 self.end(
@@ -681,7 +717,7 @@ impl Decider<'_> {
                 text += "; rows and files that were written to a replacement are not merged";
             }
             text += &format!(
-                "; the previous data is kept in {}; to undo, run: {}",
+                "; the previous data is kept in {}; to undo, run `{}`",
                 listed(&kept, MAX_NAMED),
                 Command::Undo { restore: &self.facts.restore.name_any() }
             );
@@ -716,6 +752,7 @@ impl Decider<'_> {
     }
 
     fn running(&self, mut plan: Option<RollbackStatus>, reason: Reason, message: &str) -> Decision {
+        plan = plan.map(|it| RollbackStatus { waits_for: None, follows: None, ..it });
         // A mover has its own deadline, so its work counts as progress.
         let is_filling = |it: &Staged| matches!(it, Staged::Waiting(Reason::FillingVolumes, _));
         if let Some(plan) = plan

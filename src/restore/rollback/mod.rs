@@ -25,6 +25,7 @@ mod stranded;
 mod tests;
 mod units;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kube::core::DeserializeGuard;
@@ -32,10 +33,12 @@ use kube::runtime::controller::Action;
 use kube::runtime::reflector::Store;
 use kube::{Api, ResourceExt};
 
+use super::ending::Ending;
 use super::site::context::RestoreContext;
 use super::source;
+use super::tenants::Verdicts;
 use crate::cluster::{Result, set_finalizer, write_status};
-use crate::kinds::{Restore, names};
+use crate::kinds::{ConditionType, Conditions, Restore, names};
 
 pub use preview::preview;
 
@@ -83,7 +86,19 @@ pub async fn reconcile(
             }
         }
     }
-    super::await_verdicts(ctx, &facts.restore, &decision.status).await;
+    if decision.status.completion_time.is_some()
+        && decision.status.start_time.is_some()
+        && let Some(plan) = facts.plan()
+    {
+        let sites = BTreeSet::from([plan.site.clone()]);
+        let verdicts = Verdicts::read(ctx, &facts.restore, &sites, plan.stage_time).await?;
+        let has_succeeded = decision.status.conditions.is_true(ConditionType::Succeeded);
+        match verdicts.ending(&plan.site, &decision.status.failures) {
+            Ending::Waiting(_) if has_succeeded => return Ok(Action::requeue(ERROR_RETRY)),
+            Ending::Failed(failures) if has_succeeded => decision.fail(failures, ctx.now()),
+            _ => {}
+        }
+    }
     write_status(&api, &facts.restore, facts.restore.status.as_ref(), &decision.status, false)
         .await?;
     if let Some(event) = &decision.event {

@@ -11,6 +11,7 @@ use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Reason, RestoreFailure, RollbackStatus};
+use crate::restore::archive;
 use crate::restore::job::failure;
 use crate::restore::serving::Expected;
 use crate::restore::verdict::{Asked, Claim, Outcome};
@@ -53,7 +54,7 @@ fn others(facts: &Facts, plan: &RollbackStatus) -> Vec<Claim> {
 pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<RestoreFailure> {
     let refused = refusals
         .into_iter()
-        .map(|(claim, why)| failure(&plan.site, claim_label(&claim), Reason::RollbackRefused, why));
+        .map(|(claim, why)| of_claim(&plan.site, &claim, Reason::RollbackRefused, why));
     let advice = units::of(facts, &plan.volumes).into_iter().filter_map(|unit| unit.advice());
     let state = facts.state.left.iter().take(MAX_NOTICES).map(|(key, cause)| {
         let why = format!(
@@ -84,9 +85,8 @@ pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<
         .collect()
 }
 
-/// Returns how a notice names a PVC.
-pub fn claim_label(claim: &str) -> Option<String> {
-    Some(format!("v1 PersistentVolumeClaim {claim}"))
+fn of_claim(site: &str, claim: &str, reason: Reason, why: String) -> RestoreFailure {
+    archive::notice(site, &ObjectKey::of_claim(claim), "v1", reason, why)
 }
 
 /// Returns a notice for each PVC of the Site that stays as it is.
@@ -105,10 +105,9 @@ pub fn left_alone(facts: &Facts, source: &Source, plan: &RollbackStatus) -> Vec<
         } else {
             ""
         };
-        let object = claim_label(claim);
-        failure(
+        of_claim(
             &plan.site,
-            object,
+            claim,
             Reason::Excluded,
             format!("keeps its current data, because {}{saved}", why(claim)),
         )

@@ -196,6 +196,8 @@ pub fn plan(
         primaries,
         state: (!objects.is_empty()).then(|| RollbackState { objects, ..RollbackState::default() }),
         revert_cause: None,
+        waits_for: None,
+        follows: None,
     };
     Ok((planned, refusals))
 }

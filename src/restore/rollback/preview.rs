@@ -1,16 +1,27 @@
 //! Plans the rollback of an undo or a restore without creating it.
 
+use std::collections::BTreeMap;
+
 use super::decide::decide;
 use super::observe::observe;
-use super::outcome::claim_label;
 use crate::cluster::Result;
+use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{ConditionType, Conditions, Reason, Restore, RollbackClaim};
 use crate::restore::action::rules::Rules;
-use crate::restore::site::context::{RestoreContext, RollbackPreview};
+use crate::restore::serving::facts::key_of;
+use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::volume::facts::Options;
 
-pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<RollbackPreview> {
+pub struct Preview {
+    /// What would happen to each PVC, or why it would be refused.
+    pub claims: BTreeMap<ObjectKey, Result<String, String>>,
+    /// The objects whose state would go back.
+    pub state: Vec<ObjectKey>,
+    pub workloads: Vec<ObjectKey>,
+}
+
+pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<Preview> {
     let context = &RestoreContext {
         options: Options::of(&rollback),
         rules: Rules::of(&rollback.spec),
@@ -37,7 +48,6 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         let plan = status.rollback.as_ref()?;
         let planned = plan.volumes.iter().find(|it| it.claim == wanted.claim)?;
         let kept = planned.kept_volume.iter().map(|it| format!("its current volume {it} is kept"));
-        let stopped = plan.workloads.iter().map(|it| format!("{it} is restarted"));
         let state =
             plan.state_objects().into_iter().map(|it| format!("the state in {it} goes back too"));
         let left =
@@ -49,7 +59,7 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
             Some(volume) => format!("gets its volume {volume} back"),
             None => planned.data.as_ref()?.message.clone(),
         };
-        Some(Vec::from_iter([gets].into_iter().chain(kept).chain(stopped).chain(state)).join("; "))
+        Some(Vec::from_iter([gets].into_iter().chain(kept).chain(state)).join("; "))
     };
     let refusal = status
         .conditions
@@ -57,13 +67,18 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         .map(|it| it.message.clone())
         .unwrap_or_default();
     let refusal_of = |claim: &str| {
-        let own = status.notices.iter().find(|notice| notice.object == claim_label(claim));
+        let own = status.notices.iter().find(|notice| notice.is_about(&ObjectKey::of_claim(claim)));
         own.map_or(&refusal, |notice| &notice.message).clone()
     };
     let claims = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
-    let claims = claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal_of(&it.claim))));
+    let claims = claims
+        .map(|it| (ObjectKey::of_claim(&it.claim), describe(it).ok_or(refusal_of(&it.claim))));
     let state = status.rollback.iter().flat_map(|plan| plan.state_objects());
-    Ok(claims
-        .chain(state.map(|it| (it, Ok("its state goes back with its volumes".to_owned()))))
-        .collect())
+    let workloads = status.rollback.iter().flat_map(|plan| &plan.workloads);
+
+    Ok(Preview {
+        claims: claims.collect(),
+        state: state.filter_map(|it| it.parse().ok()).collect(),
+        workloads: workloads.filter_map(|it| key_of(it)).collect(),
+    })
 }

@@ -5,13 +5,13 @@ use kube::ResourceExt;
 use super::facts::Facts;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ClaimSource, Command, RollbackVolume, names};
 use crate::restore::gate::decide::{Permit, judge};
 use crate::restore::gate::facts::{Consent, Mandate, Proposal, Stuck, StuckPod, Swap};
 use crate::restore::gate::harm::{Harm, Naming};
-use crate::restore::site::volumes::claim_key;
 
 fn mandate(facts: &Facts, volumes: &[RollbackVolume]) -> Mandate {
     let spec = &facts.restore.spec;
@@ -64,7 +64,7 @@ fn unmanaged_pod(facts: &Facts, claim: &str) -> Option<StuckPod> {
     })?;
     Some(StuckPod {
         name: user.pod.name.clone(),
-        claims: vec![claim_key(claim)],
+        claims: vec![ObjectKey::of_claim(claim)],
         cause: Stuck::Unmanaged,
     })
 }
@@ -73,7 +73,10 @@ pub fn admit(facts: &Facts, volumes: &[RollbackVolume]) -> Result<Permit, Box<Ha
     let Mandate { consent, returning } = mandate(facts, volumes);
     let unmanaged = volumes.iter().filter_map(|it| unmanaged_pod(facts, &it.claim));
     let proposal = Proposal {
-        swaps: volumes.iter().map(|it| (claim_key(&it.claim), swap_of(facts, it))).collect(),
+        swaps: volumes
+            .iter()
+            .map(|it| (ObjectKey::of_claim(&it.claim), swap_of(facts, it)))
+            .collect(),
         stuck_pods: unmanaged.chain(facts.precautions.stuck_pods.clone()).collect(),
         dead_disks: facts.precautions.dead_disks.clone(),
         consent,
@@ -130,5 +133,5 @@ pub fn is_untouched(facts: &Facts, planned: &RollbackVolume) -> bool {
             .precautions
             .stuck_pods
             .iter()
-            .any(|it| it.claims.contains(&claim_key(&planned.claim)))
+            .any(|it| it.claims.contains(&ObjectKey::of_claim(&planned.claim)))
 }

@@ -5,13 +5,15 @@
 
 use kube::ResourceExt;
 
-use crate::kinds::{ConditionType, Conditions, Restore, RollbackStage, RollbackStatus};
+use crate::kinds::{Restore, RollbackStage, RollbackStatus};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Turn {
     Own,
     /// Another rollback is about to end.
     Wait(String),
+    /// The rollback with this UID only waits for its workloads, and makes way for this one.
+    Follow(String, String),
     /// Another rollback comes first.
     Yield(String),
 }
@@ -20,16 +22,6 @@ pub enum Turn {
 pub fn running(restore: &Restore) -> Option<&RollbackStatus> {
     let plan = restore.status.as_ref()?.rollback.as_ref();
     plan.filter(|plan| plan.stage != RollbackStage::Planned && !restore.has_ended())
-}
-
-/// The message of a rollback that has checked its plan against the PVCs as `starting` has left them.
-fn waiting_for(starting: &Restore) -> String {
-    format!("waiting for the earlier rollback {} to end", starting.name_any())
-}
-
-fn waits_for(other: &Restore, own: &Restore) -> bool {
-    let last = other.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Succeeded));
-    last.is_some_and(|it| it.message == waiting_for(own))
 }
 
 /// `all` comes from a watch. It is complete for this decision once it shows that `own` is running.
@@ -52,16 +44,19 @@ pub fn turn(own: &Restore, plan: &RollbackStatus, all: &[Restore]) -> Turn {
             (Preparing, Preparing) => order(other) < order(own),
             // A rollback that only waits for its workloads makes way for a new one. Until that one
             // says that it waits, it may be about to be refused, and both would fail.
-            (Starting, Preparing) => waits_for(other, own),
+            (Starting, Preparing) => theirs.follows.is_some() && theirs.follows == own.uid(),
             (_, stage) => stage != Starting,
         };
         if yields {
             return Turn::Yield(why);
         }
-        turn = Turn::Wait(match theirs.stage {
-            Starting => waiting_for(other),
-            _ => format!("{why}; waiting for it to end"),
-        });
+        turn = match theirs.stage {
+            Starting => {
+                let why = format!("waiting for the earlier rollback {} to end", other.name_any());
+                Turn::Follow(other.uid().unwrap_or_default(), why)
+            }
+            _ => Turn::Wait(format!("{why}; waiting for it to end")),
+        };
     }
     turn
 }

@@ -63,6 +63,18 @@ pub fn path_of(key: &ObjectKey) -> String {
     ObjectKey::new(group, &key.kind, key.namespace.as_deref(), &key.name).to_string()
 }
 
+/// The reverse of [`path_of`].
+pub fn key_of(path: &str) -> Option<ObjectKey> {
+    let key: ObjectKey = path.parse().ok()?;
+    let is_built_in =
+        ["DaemonSet", "Deployment", "ReplicaSet", "StatefulSet"].contains(&key.kind.as_str());
+    Some(if is_built_in && key.group.is_empty() {
+        ObjectKey { group: "apps".to_owned(), ..key }
+    } else {
+        key
+    })
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub key: ObjectKey,

@@ -2,27 +2,24 @@
 //! restore annotation, which pauses its controller until all its objects are verified.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::atomic::AtomicI64;
 
 use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use super::attempt::{AttemptProgress, Interrupted, Preparation, Prepared};
+use super::attempt::{Interrupted, Preparation, Prepared};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::prepare::holder_of_id;
-use super::readiness::finish_two_phase;
 use super::status::unmark;
-use super::{create, recreated, verify, volumes};
+use super::volumes;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::{ObjectVersion, find_by_id, patch_if_unchanged};
-use crate::kinds::{App, Reason, Site, VerifiedSite, names};
+use crate::kinds::{App, Command, Reason, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, failure};
-use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume, owners};
-use crate::restore::site::attempt::Stage;
+use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume};
 use crate::restore::volume::facts::Stop;
 use crate::store::{CataloguedApp, RawEntry};
 
@@ -33,11 +30,11 @@ impl RestoreContext {
         Api::namespaced(self.cluster.client.clone(), &app.namespace)
     }
 
-    async fn live_app(&self, app: &CataloguedApp) -> Result<Option<App>, Interrupted> {
+    pub async fn live_app(&self, app: &CataloguedApp) -> Result<Option<App>, Interrupted> {
         Ok(self.apps(app).get_opt(&app.name).await?)
     }
 
-    fn is_ours(&self, app: &App) -> bool {
+    pub fn is_ours(&self, app: &App) -> bool {
         app.annotations().get(names::ANNOTATION_RESTORE) == Some(&self.restore)
     }
 
@@ -74,6 +71,7 @@ impl RestoreContext {
             return Err(failed(job, Reason::PurgedOnPurpose, why));
         }
         let (plan, mut entry) = self.plan_app(job, app).await?;
+        self.check_confirmed(job, &plan, &entry.key)?;
         let mut object = entry.object();
         object["metadata"]["annotations"][names::ANNOTATION_RESTORE] = json!(self.restore);
         entry.object = serde_json::value::to_raw_value(&object)
@@ -94,61 +92,6 @@ impl RestoreContext {
             Err(WriteError::Retry(reason, why)) => Err(Interrupted::Waiting(reason, why)),
             Err(WriteError::Failed(reason, why)) => Err(failed(job, reason, why)),
         }
-    }
-
-    pub async fn attempt_app(
-        &self,
-        job: &Job,
-        app: &CataloguedApp,
-        progress: &mut AttemptProgress,
-        done: &AtomicI64,
-        plan: &mut Plan,
-    ) -> Result<VerifiedSite, Interrupted> {
-        plan.claims = self.claim_policy(job, &self.site_of(job, app).await?);
-        let live = self.live_app(app).await?.filter(|live| self.is_ours(live));
-        let Some(live) = live else {
-            let why = "the App was deleted during the restore, or its reprieve.dev/restore annotation \
-                 was removed";
-            return Err(failed(job, Reason::VerifyFailed, why));
-        };
-        restrict_to_app(job, app, plan)?;
-        let kinds = self.kinds_for(plan).await?;
-        let since = json!(live.meta().creation_timestamp);
-        let writer = self
-            .writer(job, &kinds, since.as_str().unwrap_or_default())
-            .with_fills(&progress.fills);
-        skip_existing_pvcs(&writer, plan).await?;
-        owners::resolve_external(&writer, plan).await?;
-        if matches!(progress.stage, Stage::Writing) {
-            let seen = verify::find_existing(&writer, plan).await?;
-            let created =
-                create::create(self, &writer, job, plan, Some(&seen), done, false).await?;
-            progress.stage = Stage::Verifying(Box::new(created));
-        }
-        let created = progress.stage.created_mut();
-        finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
-        let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
-        let not_serving =
-            Box::pin(self.check_operators(plan, created, progress.wait_expired)).await?;
-        let mut failures = [
-            created.refused.clone(),
-            not_serving,
-            recreated::check(self, &writer, job, plan, created).await?,
-        ]
-        .concat();
-        if failures.is_empty() {
-            let created = &created.clone();
-            failures =
-                Box::pin(self.check_serving(plan, vec![app.namespace.clone()], created, progress))
-                    .await?;
-        }
-        if !failures.is_empty() {
-            return Err(Interrupted::Failed(failures));
-        }
-        self.settle_volumes(job, plan, &self.volumes(job, plan).await?).await?;
-        verified.uid = live.uid().unwrap_or_default();
-        verified.namespaces.clear();
-        Ok(verified)
     }
 
     pub async fn release_app(&self, app: &CataloguedApp, uid: &str) -> kube::Result<()> {
@@ -172,11 +115,11 @@ impl RestoreContext {
     }
 
     /// Returns the Site, if it is active and still has the App's namespace.
-    async fn site_of(&self, job: &Job, app: &CataloguedApp) -> Result<Site, Interrupted> {
+    pub async fn site_of(&self, job: &Job, app: &CataloguedApp) -> Result<Site, Interrupted> {
         let name = &job.site.name;
         let advice = format!(
-            "restore the whole site first, using {{\"sites\":{{\"ids\":[\"{}\"]}}}}",
-            job.site.id
+            "restore the whole site first, with source.sites.ids or `{}`",
+            Command::Restore { id: &job.site.id, at: None }
         );
         let Some(site) = self.live(job).await? else {
             let why = format!("Site {name} does not exist; {advice}");
@@ -253,7 +196,10 @@ pub fn restrict_to_app(job: &Job, app: &CataloguedApp, plan: &mut Plan) -> Resul
 
 /// Removes existing PVCs from the plan. They outlive their App, and their data may be newer than
 /// the backup.
-async fn skip_existing_pvcs(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Result<(), Interrupted> {
+pub async fn skip_existing_pvcs(
+    writer: &ObjectWriter<'_>,
+    plan: &mut Plan,
+) -> Result<(), Interrupted> {
     let claims = plan.items().filter(|(key, _)| key.is_pvc());
     let claims: Vec<ObjectKey> = claims.map(|(key, _)| key.clone()).collect();
     for key in claims {
@@ -287,7 +233,7 @@ fn key(app: &CataloguedApp) -> ObjectKey {
     ObjectKey::new(names::GROUP, "App", Some(&app.namespace), &app.name)
 }
 
-fn failed(job: &Job, reason: Reason, why: impl Into<String>) -> Interrupted {
+pub fn failed(job: &Job, reason: Reason, why: impl Into<String>) -> Interrupted {
     let object = Some(format!("{} App {}", names::API_VERSION, job.name));
     Interrupted::Failed(vec![failure(&job.site.name, object, reason, why)])
 }

@@ -251,6 +251,8 @@ pub struct Seen {
     pub same: bool,
     /// Whether this restore created it.
     pub is_ours: bool,
+    /// Whether this or an earlier one has written it, and nobody has edited it since.
+    pub is_restored: bool,
     pub has_owners: bool,
     pub is_deleting: bool,
 }

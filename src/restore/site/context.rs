@@ -1,11 +1,10 @@
 //! Holds what the sites of one Restore share: access to the cluster and the backup store, the
 //! Restore's options, and common lookups.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
@@ -15,8 +14,9 @@ use super::attempt::Interrupted;
 use super::crd_defaults::CrdDefaults;
 use super::namespaces::{self, NamespaceStates};
 use super::policies::stored::Policies;
-use super::reader::{self, JobReader};
+use super::reader::{self, Entries, JobReader};
 use super::stage::Stages;
+use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::key::ObjectKey;
@@ -28,6 +28,7 @@ use crate::restore::action::rules::Rules;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
+use crate::restore::consent::{UNCONFIRMED, Write, Writes};
 use crate::restore::job::{Earlier, Job, JobScope, failure};
 use crate::restore::objects::{Contents, ObjectWriter};
 use crate::restore::volume::Provider;
@@ -36,6 +37,9 @@ use crate::restore::volume::fills::Fills;
 use crate::snapshots::objects::Owner;
 use crate::store::{CataloguedData, Identity, RawEntry, Released, Store};
 
+const SETTLE_SECONDS: i64 = 30;
+/// The index keeps the objects of an archive up to this size.
+const MAX_KEPT_BYTES: usize = 128 * 1024;
 /// How long API discovery results are reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
 
@@ -73,23 +77,17 @@ pub struct RestoreContext {
     pub references: Arc<Mutex<HashMap<ObjectKey, (Instant, bool)>>>,
     pub data: RestoreData,
     pub movers: Option<Movers>,
-    pub preview_rollback: PreviewRollback,
+    /// The writes of the confirmed plan, if the Restore has one.
+    pub confirmed: Option<Arc<Writes>>,
 }
 
-/// What would happen to each PVC of a rollback, or why it would be refused. It also has the keys
-/// of the objects whose state would go back.
-pub type RollbackPreview = BTreeMap<String, Result<String, String>>;
-
-/// It is passed in, because rollbacks build on this module.
-pub type PreviewRollback = fn(&RestoreContext, Restore) -> BoxFuture<'_, Result<RollbackPreview>>;
-
 impl RestoreContext {
-    pub async fn open<'a>(
-        &'a self,
-        job: &'a Job,
-        plan: &Plan,
-    ) -> Result<JobReader<'a>, Interrupted> {
-        self.read(job, &plan.index.earlier).await
+    pub async fn open<'a>(&'a self, job: &'a Job, plan: &Plan) -> Result<Entries<'a>, Interrupted> {
+        let stored = match plan.index.entries {
+            Some(_) => None,
+            None => Some(Box::new(self.read(job, &plan.index.earlier).await?)),
+        };
+        Ok(Entries { job, index: plan.index.clone(), stored, position: 0 })
     }
 
     async fn read<'a>(
@@ -145,14 +143,30 @@ impl RestoreContext {
         job.is_site() && (!self.is_partial() || job.recreates_namespace)
     }
 
-    /// Checks that an entry is unchanged since the archive was verified and indexed.
-    pub fn check_entry(&self, job: &Job, plan: &Plan, entry: &RawEntry) -> Result<(), Interrupted> {
-        if plan.index.items.get(&entry.key).is_none_or(|item| item.matches_entry(entry)) {
+    /// Fails unless the confirmed plan creates the Site or the App, which comes before its other objects.
+    pub fn check_confirmed(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        key: &ObjectKey,
+    ) -> Result<(), Interrupted> {
+        if self.confirmed.as_ref().is_none_or(|it| it.has(&job.name, key, Write::Create)) {
             return Ok(());
         }
-        tracing::warn!(site = job.name, "the archive changed during the restore");
-        let why = "the archive changed during the restore".to_owned();
-        Err(Interrupted::Failed(vec![plan.notice(&entry.key, Reason::ArchiveInvalid, why)]))
+        let why = format!("nothing was changed, because this write {UNCONFIRMED}");
+        Err(Interrupted::Failed(vec![plan.notice(key, Reason::PlanChanged, why)]))
+    }
+
+    /// Returns the name of one of the rollbacks that this Restore creates for a Site.
+    pub fn rollback_name(&self, job: &Job, number: usize) -> String {
+        let digest = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
+        let prefix = if self.rules.has_backup() { "replace" } else { "undo" };
+        format!("{prefix}-{}-{number}", &digest["sha256:".len()..][..12])
+    }
+
+    /// Whether controllers and finalizers may still be reacting to the accident, so that no refusal is final.
+    pub fn is_settling(&self) -> bool {
+        self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS
     }
 
     /// Reads and indexes a site's whole archive. Nothing is created until the entire archive has
@@ -215,6 +229,8 @@ impl RestoreContext {
         let (_, time) = reader.backup();
         let mut indexing = IndexBuilder::new(&job.site.name);
         let (mut found, mut count) = (None, 0_i64);
+        let mut kept = Some(vec![]);
+        let mut bytes = 0;
         while let Some(entry) = reader.next().await? {
             match reader.backup() {
                 (name, time) if name != job.backup.name => indexing.add_earlier(&entry, name, time),
@@ -224,10 +240,15 @@ impl RestoreContext {
                 }
             }
             if wanted == Some(&entry.key) {
-                found = Some(entry);
+                found = Some(entry.clone());
+            }
+            bytes += entry.object.get().len() + entry.live.as_ref().map_or(0, |it| it.get().len());
+            kept.take_if(|_| bytes > MAX_KEPT_BYTES);
+            if let Some(kept) = &mut kept {
+                kept.push(entry);
             }
         }
-        count += reader.skipped.len() as i64;
+        count += reader.own_skipped;
         // A drill skips objects, so its count differs.
         let expected = job.backup.objects;
         let drill = matches!(job.scope, JobScope::Drill { .. });
@@ -242,7 +263,7 @@ impl RestoreContext {
         if !reader.skipped.is_empty() && !self.is_partial() {
             let why = format!(
                 "not restored, because their namespace was released from the Site: {}",
-                listed(&reader.skipped, 50)
+                listed(&Vec::from_iter(reader.skipped.iter().cloned()), 50)
             );
             index.notices.push(failure(&job.name, None, Reason::ReleasedFromReprieve, why));
         }
@@ -250,6 +271,7 @@ impl RestoreContext {
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);
+        index.entries = kept;
         if !self.rules.has_backup() {
             index.assume_pods();
             // Only a resource from a backup can be older than its volumes.
@@ -311,14 +333,16 @@ impl RestoreContext {
             self.store.effective_purge(&job.site.id, &job.site.uid).await.map_err(unavailable)?;
         let Some(purge) = purge else { return Ok(None) };
         Ok(Some(format!(
-            "the site was {} by DeletionRequest {} at {}; to restore it anyway, {}set includePurged: true",
+            "the site was {} by DeletionRequest {} at {}; to restore it anyway, {}set includePurged: true (--include-purged)",
             purge.verb(),
             purge.request,
             purge.time,
             match purge.details.released {
                 true => String::new(),
-                false =>
-                    format!("use {{\"deletionRequestRef\":{{\"name\":\"{}\"}}}} or ", purge.request),
+                false => format!(
+                    "use source.deletionRequestRef (`kubectl reprieve restore request {}`) or ",
+                    purge.request
+                ),
             }
         )))
     }

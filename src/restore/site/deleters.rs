@@ -13,7 +13,7 @@ use crate::restore::job::failure;
 
 impl RestoreContext {
     /// Such a finalizer repeats all its deletions after any error, and the guard refuses that of a namespace.
-    pub(super) async fn deleters(&self, plan: &Plan) -> Result<Vec<RestoreFailure>, Interrupted> {
+    pub async fn deleters(&self, plan: &Plan) -> Result<Vec<RestoreFailure>, Interrupted> {
         let mut all = vec![];
         for deployer in plan.index.deployers.iter().filter(|_| plan.surviving_namespaces.is_some())
         {
@@ -32,11 +32,13 @@ impl RestoreContext {
             for live in found.into_iter().filter(|it| it.metadata.deletion_timestamp.is_some()) {
                 let key = ObjectKey { namespace: live.metadata.namespace, ..deployer.clone() };
                 let why = format!(
-                    "{key} is being deleted, and its finalizer deletes the restored objects again. Run `{}`, and \
-                     repeat this command when it is gone",
-                    how_to_stop_pruning(&key)
+                    "{key} is being deleted, and its finalizer deletes the restored objects again. Repeat this \
+                     recovery when it is gone. To stop the finalizer, run"
                 );
-                all.push(failure(&plan.name, None, Reason::StillTerminating, why));
+                let command = Some(how_to_stop_pruning(&key));
+                all.push(
+                    failure(&plan.name, None, Reason::StillTerminating, why).with_command(command),
+                );
             }
         }
         Ok(all)

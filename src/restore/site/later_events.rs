@@ -1,5 +1,5 @@
-//! Reads what the journal knows to have happened to a Site's objects after its backup. A restore of
-//! the whole store reverses all of that, including the revocation of access.
+//! Reads what the journal knows to have happened to a Site's objects after its backup. A restore lacks
+//! the additions, and reverses the rest, including the revocation of access.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,16 @@ use crate::journal::read::{Events, Journal, Query};
 use crate::kinds::format::listed;
 use crate::kinds::{ClaimContent, ObjectOutcome, Reason, RestoreFailure, Time};
 use crate::restore::action::rules::Sites;
+use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, failure};
 
 const MAX_FILES: usize = 1000;
 const MAX_NAMED: usize = 20;
+/// The objects of a deleted namespace go within this time.
+const EMPTYING_SECONDS: i64 = 120;
+/// Deletions that are this close come from one script.
+const SCRIPT_SECONDS: i64 = 10;
 pub const LOST: &str = "added after the last backup; deploy it again";
 
 #[derive(Default)]
@@ -85,15 +90,20 @@ impl LaterEvents {
 impl RestoreContext {
     pub async fn later_events(&self, job: &Job, plan: &Plan) -> Result<LaterEvents, Interrupted> {
         let mut found = LaterEvents::default();
-        let Some(since) = plan.index.time.filter(|_| self.rules.sites == Sites::Lost) else {
-            return Ok(found);
-        };
+        let is_whole = job.is_site() && !self.is_partial();
+        let Some(since) = plan.index.time.filter(|_| is_whole) else { return Ok(found) };
         let unavailable = |error| Interrupted::waiting(Reason::StoreUnavailable, error);
 
         // What the journal covered was recorded in the lost cluster.
         let journal = Journal::open(&self.store, &job.site, "", None, self.created)
             .await
             .map_err(unavailable)?;
+        found.added = Box::pin(self.lost_additions(&journal, plan, since)).await?;
+        // Whoever names a Site wants its later deletions reversed.
+        if self.rules.sites == Sites::Named {
+            return Ok(found);
+        }
+
         for (query, outcome) in [
             (Query::changes(since), ObjectOutcome::Changed),
             (Query::deletions(since), ObjectOutcome::Missing),
@@ -120,7 +130,6 @@ impl RestoreContext {
                     Some(format!("more may have changed after the backup, because {}", gap.cause));
             }
         }
-        found.added = Box::pin(self.lost_additions(&journal, plan, since)).await?;
         Ok(found)
     }
 
@@ -143,11 +152,29 @@ impl RestoreContext {
                 last_files: Some((MAX_FILES, self.created)),
                 ..query
             };
-            let is_new = |key: &ObjectKey| !plan.index.items.contains_key(key);
-            let read = journal.read(&mut Archives::without_bodies(), query, is_new).await;
+            let is_saved =
+                |key: &ObjectKey| plan.index.items.contains_key(key) || key.is("", "Namespace");
+            let is_wanted = |key: &ObjectKey| query.events == Events::Deletions || !is_saved(key);
+            let read = journal.read(&mut Archives::without_bodies(), query, is_wanted).await;
             let read =
                 read.map_err(|error| Interrupted::waiting(Reason::StoreUnavailable, error))?;
-            for version in read.versions {
+            let (saved, mut versions): (Vec<_>, Vec<_>) =
+                read.versions.into_iter().partition(|it| is_saved(&it.key));
+
+            // What has gone together with something that this restore brings back was not meant to go.
+            versions.retain(|it| {
+                !saved.iter().any(|other| {
+                    let seconds = other.seen.seconds_since(it.seen).abs();
+                    if other.key.is("", "Namespace") {
+                        it.key.home() == Some(&other.key.name) && seconds <= EMPTYING_SECONDS
+                    } else {
+                        self.rules.sites == Sites::Named
+                            && other.lifetime == Lifetime::Lasting
+                            && seconds <= SCRIPT_SECONDS
+                    }
+                })
+            });
+            for version in versions {
                 if last
                     .get(&version.key)
                     .is_none_or(|it| (it.seen, it.position()) <= (version.seen, version.position()))
@@ -168,6 +195,7 @@ impl RestoreContext {
                 && !(it.key.is_pvc() && plan.claims.content(&it.key.claim_name()) == ClaimContent::Scratch)
         };
         let mut added = Vec::from_iter(last.into_values().filter(is_work).map(|it| it.key));
+        added.retain(|key| !self.selection.exclude.iter().any(|it| matches(it, key)));
         added.sort_by_key(|it| !it.runs_or_stores());
 
         // The tenant may have been deployed again.

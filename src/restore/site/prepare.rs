@@ -21,6 +21,28 @@ use crate::restore::objects::WriteError;
 use crate::restore::verdict::{Verdict, verdict};
 
 const PAGE: u32 = 500;
+/// Whoever restores a whole Site later than this wants more than it has.
+const REPEAT_SECONDS: i64 = 86_400;
+
+/// What an intact Site has of a backup that it lacks no object of.
+struct Complete {
+    changed: Vec<String>,
+    /// Whether an earlier Restore has brought some of the selected objects back.
+    is_restored: bool,
+}
+
+/// Returns the result of a Site that needs no write.
+fn unchanged(job: &Job, live: &Site, objects: i64) -> VerifiedSite {
+    let uid = live.uid().unwrap_or_default();
+    VerifiedSite {
+        name: job.name.clone(),
+        uid,
+        namespaces: vec![],
+        objects,
+        left_out: 0,
+        drill: None,
+    }
+}
 
 pub struct ExistingSites {
     pub sites: HashMap<String, Site>,
@@ -119,6 +141,9 @@ impl RestoreContext {
                     return Ok(Preparation::Ready(prepared));
                 }
                 crossing = self.check_history(job, Some(live)).await?;
+                if let Some(verified) = self.restored_before(job, live).await? {
+                    return Ok(Preparation::Verified(verified));
+                }
                 if !namespaces::is_marked(live) {
                     intact = self.is_intact(job, live).await?;
                 }
@@ -176,11 +201,9 @@ impl RestoreContext {
                 && !loads_dumps
                 && matches!(self.rules.differing, Differing::Keep | Differing::OverwriteNewcomer)
                 && !self.is_second_try(job, &live).await?
-                && Box::pin(replacements::preview(&self.provider(job), &plan, &[], &mut vec![]))
-                    .await?
-                    .is_empty()
-                && let Some(changed) = self.only_changed(job, &live, &mut plan).await?
-                && let Some(verified) = self.evaluate_volumes(job, &live, &plan, &changed).await?
+                && !Box::pin(replacements::is_needed(&self.provider(job), &plan)).await?
+                && let Some(complete) = self.only_changed(job, &live, &mut plan).await?
+                && let Some(verified) = self.evaluate_volumes(job, &live, &plan, &complete).await?
             {
                 return Ok(Preparation::Verified(verified));
             }
@@ -213,6 +236,7 @@ impl RestoreContext {
             let why = format!("cannot parse the archived Site: {error}");
             Interrupted::failed(job, Reason::ArchiveInvalid, why)
         })?;
+        self.check_confirmed(job, &plan, &plan.index.site_key)?;
         namespaces::adopted::check_tenant(self, job, &site).await?;
         self.restore_policies_of(&site).await?;
         self.record_crossing(job, crossing).await?;
@@ -255,6 +279,36 @@ impl RestoreContext {
             objects: last.objects,
             left_out: last.left_out,
             drill: None,
+        })
+    }
+
+    /// Returns the result of a Site that another Restore has brought back whole, for a Restore of the whole store.
+    async fn restored_before(
+        &self,
+        job: &Job,
+        live: &Site,
+    ) -> Result<Option<VerifiedSite>, Interrupted> {
+        let status = live.status.as_ref().filter(|it| it.missing_volumes.is_empty());
+        let last = status.and_then(|it| it.last_restore.as_ref()).filter(|it| it.left_out == 0);
+        let Some(last) =
+            last.filter(|_| self.rules.sites == Sites::Lost && !namespaces::is_marked(live))
+        else {
+            return Ok(None);
+        };
+
+        let states = self.namespace_states(live, &live.namespace_names()).await?;
+        let is_whole = states.values().all(|state| *state == NamespaceState::Present);
+        let is_done = is_whole && !self.is_second_try(job, live).await?;
+        Ok(is_done.then(|| unchanged(job, live, last.objects)))
+    }
+
+    /// Whether a Site that lacks nothing has just been restored from this backup, or from its last state.
+    fn is_repeated(&self, job: &Job, live: &Site) -> bool {
+        let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
+        last.is_some_and(|last| {
+            let is_same = last.backup.as_ref().is_some_and(|it| it.location == job.backup.location);
+            self.created.seconds_since(last.verified_time) < REPEAT_SECONDS
+                && (is_same || self.options.wants_latest)
         })
     }
 
@@ -309,7 +363,7 @@ impl RestoreContext {
         job: &Job,
         live: &Site,
         plan: &mut Plan,
-    ) -> Result<Option<Vec<String>>, Interrupted> {
+    ) -> Result<Option<Complete>, Interrupted> {
         plan.surviving_namespaces = Some(live.namespace_names().into_iter().collect());
         let kinds = self.kinds_for(plan).await?;
         let since = self.created.to_string();
@@ -331,7 +385,8 @@ impl RestoreContext {
         let changed = seen.iter().filter(|(key, it)| !it.same && !plan.index.is_revision(key));
         let mut changed: Vec<String> = changed.map(|(key, _)| key.to_string()).collect();
         changed.sort();
-        Ok(Some(changed))
+        let is_restored = seen.iter().any(|(key, it)| it.is_restored && !key.is_pvc());
+        Ok(Some(Complete { changed, is_restored }))
     }
 
     /// Decides the outcome for a Site that lacks no object, based on its volumes. Returns `None` if
@@ -341,7 +396,7 @@ impl RestoreContext {
         job: &Job,
         live: &Site,
         plan: &Plan,
-        changed: &[String],
+        Complete { changed, is_restored }: &Complete,
     ) -> Result<Option<VerifiedSite>, Interrupted> {
         let (claims, outcome) = self.results(job, plan).await?;
         let problems = if let Verdict::Failed(all) = verdict(&outcome) { all } else { vec![] };
@@ -365,11 +420,17 @@ impl RestoreContext {
             return Err(Interrupted::Failed(failures));
         }
         if live.status.as_ref().is_none_or(|status| status.missing_volumes.is_empty()) {
-            let changed = match changed {
+            let is_done =
+                if self.is_partial() { *is_restored } else { self.is_repeated(job, live) };
+            if is_done && changed.is_empty() && problems.is_empty() {
+                return Ok(Some(unchanged(job, live, plan.total())));
+            }
+
+            let changed = match changed[..] {
                 [] => String::new(),
                 _ => format!(
-                    "; different from the backup: {}; to overwrite an object, name it in `spec.include` \
-                     and set spec.revert",
+                    "; different from the backup: {}; to overwrite an object, name it in spec.include (--object) \
+                     and set spec.revert (--revert)",
                     listed(changed, 5)
                 ),
             };
@@ -388,15 +449,7 @@ impl RestoreContext {
         if self.marks(job) {
             self.write_missing(live, &[]).await?;
         }
-        let (name, uid) = (job.name.clone(), live.uid().unwrap_or_default());
-        Ok(Some(VerifiedSite {
-            name,
-            uid,
-            namespaces: vec![],
-            objects: plan.total(),
-            left_out: 0,
-            drill: None,
-        }))
+        Ok(Some(unchanged(job, live, plan.total())))
     }
 
     /// Returns the missing objects of Apps that a DeletionRequest purged after the backup. They are

@@ -1,7 +1,8 @@
 //! Reads the objects of a job: first those of its backup, then those that only its earlier backups
 //! have. StorageClass names are mapped. For a drill, each object is made inert.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use super::attempt::Interrupted;
 use super::crd_defaults::CrdDefaults;
@@ -12,13 +13,53 @@ use crate::kinds::names;
 use crate::kinds::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
-use crate::restore::archive::storage_classes;
+use crate::restore::archive::{Index, notice, storage_classes};
 use crate::restore::job::{DrillHooks, Earlier, Job};
 use crate::store::CatalogueEntry;
 use crate::store::Released;
 use crate::store::{
     ArchiveReader, CataloguedData, Expected, Identity, RawEntry, Store, StoreError,
 };
+
+/// The objects of an archive that was indexed before.
+pub struct Entries<'a> {
+    pub job: &'a Job,
+    pub index: Arc<Index>,
+    /// Unset if the index has the objects.
+    pub stored: Option<Box<JobReader<'a>>>,
+    pub position: usize,
+}
+
+impl Entries<'_> {
+    /// Fails for an object that has changed since then.
+    pub async fn next(&mut self) -> Result<Option<RawEntry>, Interrupted> {
+        let Some(reader) = &mut self.stored else {
+            self.position += 1;
+            return Ok(self
+                .index
+                .entries
+                .as_ref()
+                .and_then(|all| all.get(self.position - 1))
+                .cloned());
+        };
+
+        let Some(entry) = reader.next().await? else { return Ok(None) };
+        if let Some(item) = self.index.items.get(&entry.key).filter(|it| !it.matches_entry(&entry))
+        {
+            let why = "the archive changed during the restore";
+            tracing::warn!(site = self.job.name, "{why}");
+            let changed = notice(
+                &self.job.site.name,
+                &entry.key,
+                &item.api_version,
+                Reason::ArchiveInvalid,
+                why,
+            );
+            return Err(Interrupted::Failed(vec![changed]));
+        }
+        Ok(Some(entry))
+    }
+}
 
 pub struct JobReader<'a> {
     store: &'a Store,
@@ -32,8 +73,10 @@ pub struct JobReader<'a> {
     /// The objects read so far. Filled only while an earlier backup follows.
     seen: HashSet<ObjectKey>,
     released: Released,
-    /// The objects of the job's own backup that were skipped because their namespace was released.
-    pub skipped: Vec<String>,
+    /// The objects that were skipped because their namespace was released.
+    pub skipped: BTreeSet<String>,
+    /// How many objects of the job's own backup those were.
+    pub own_skipped: i64,
 }
 
 async fn open(
@@ -96,7 +139,8 @@ impl<'a> JobReader<'a> {
             earlier: earlier.iter().rev().cloned().collect(),
             seen: HashSet::new(),
             released,
-            skipped: vec![],
+            skipped: BTreeSet::new(),
+            own_skipped: 0,
             defaults,
         })
     }
@@ -111,10 +155,10 @@ impl<'a> JobReader<'a> {
                 self.archive = open(self.store, &site, &backup).await.map_err(unreadable)?;
                 continue;
             };
-            let counts =
-                !self.released.is_empty() && !entry.derived && self.backup().0 == job.backup.name;
+            let counts = !self.released.is_empty() && !entry.derived;
             let label = counts.then(|| format!("{} {}", entry.key.kind, entry.key.name));
             let Some(entry) = self.released.filter(entry, self.backup().1) else {
+                self.own_skipped += i64::from(counts && self.backup().0 == job.backup.name);
                 self.skipped.extend(label);
                 continue;
             };

@@ -52,7 +52,6 @@ pub async fn finish_two_phase(
     if !due.is_empty() {
         let mut reader = context.open(job, plan).await?;
         while let Some(entry) = reader.next().await? {
-            context.check_entry(job, plan, &entry)?;
             let Some(live) = due.remove(&entry.key) else { continue };
             let key = entry.key.clone();
             let Some(item) = plan.item(&key) else { continue };

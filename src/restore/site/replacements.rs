@@ -2,25 +2,32 @@
 //! disk is lost, and those from a deployment or an earlier try. Each gets the source that it would
 //! get if it were missing.
 
-use std::collections::BTreeSet;
-
-use kube::Api;
-
 use super::attempt::Interrupted;
-use super::context::RollbackPreview;
-use crate::cluster::client::impersonate::app_binding;
-use crate::cluster::create_if_absent;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::untyped;
-use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Reason, Restore, RollbackClaim};
-use crate::restore::archive::Plan;
+use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Restore};
+use crate::restore::archive::{Item, Plan};
 use crate::restore::objects::volumes::wanted;
-use crate::restore::serving::path_of;
 use crate::restore::site::swapped::has_swapped;
 use crate::restore::volume::Provider;
+use crate::restore::volume::dead_disks::Probe;
 use crate::restore::volume::decide::{Chosen, predict, present};
 use crate::restore::volume::facts::{Facts, Source, Stop, Unusable, Wanted};
+
+/// A PVC for a rollback.
+pub struct Change {
+    pub key: ObjectKey,
+    /// The existing volume that it gets, unless it gets the data of the backup.
+    pub volume: Option<String>,
+    /// Whether it gives a volume up.
+    pub is_replaced: bool,
+    /// What happens to it, or why it has no source. It is empty if only the rollback can say that.
+    pub effect: Result<String, String>,
+    pub data: Option<ClaimResult>,
+    /// The volume that it has now, if that may only be out of reach.
+    pub lost_volume: Option<String>,
+}
 
 struct Replacement {
     key: ObjectKey,
@@ -49,9 +56,26 @@ impl Replacement {
         })
     }
 
-    fn refusal(&self, plan: &Plan, why: &str) -> Interrupted {
-        let why = format!("{}; {why}", self.cause());
-        Interrupted::Failed(vec![plan.notice(&self.key, Reason::DiskMissing, why)])
+    fn change(self, chosen: Result<Chosen, String>) -> Change {
+        let kept = self.current.iter().map(|name| format!(", and its volume {name} is kept"));
+        let kept = String::from_iter(kept);
+        let effect = match &chosen {
+            Ok(it) => {
+                Ok(format!("{}; its workloads restart{kept}; {}", self.cause(), it.result.message))
+            }
+            Err(why) => Err(format!("{}; {why}", self.cause())),
+        };
+
+        let chosen = chosen.ok();
+        let bound = chosen.as_ref().filter(|it| !matches!(it.source, Source::Store(_)));
+        Change {
+            key: self.key,
+            volume: bound.and_then(|it| it.result.volume.clone()),
+            is_replaced: true,
+            effect,
+            data: chosen.map(|it| it.result),
+            lost_volume: self.loss.and(self.current),
+        }
     }
 }
 
@@ -105,81 +129,36 @@ async fn observe(
     }))
 }
 
-async fn find(
+/// Whether a Site that lacks no object has a PVC to replace.
+pub async fn is_needed(provider: &Provider<'_>, plan: &Plan) -> Result<bool, Interrupted> {
+    let claims = Vec::from_iter(plan.items().map(|(key, _)| key).filter(|key| key.is_pvc()));
+    Ok(!find(provider, plan, &claims, &[], Probe::Events).await?.is_empty())
+}
+
+/// Returns those of the `claims` that get another volume, or have no source for one.
+pub async fn find(
     provider: &Provider<'_>,
     plan: &Plan,
+    claims: &[&ObjectKey],
     swaps: &[Restore],
-) -> Result<Vec<Replacement>, Stop> {
-    let with_data = plan.items().filter(|(_, item)| item.data_name().is_some());
+    probe: Probe,
+) -> Result<Vec<Change>, Interrupted> {
     let mut all = vec![];
-    for key in with_data.map(|(key, _)| key).collect::<BTreeSet<_>>() {
-        all.extend(observe(provider, plan, key, swaps).await?);
-    }
-    Ok(all)
-}
-
-/// Describes each replacement for a dry run, and adds the source of its data to `results`.
-pub async fn preview(
-    provider: &Provider<'_>,
-    plan: &Plan,
-    swaps: &[Restore],
-    results: &mut Vec<ClaimResult>,
-) -> Result<RollbackPreview, Interrupted> {
-    let mut all = RollbackPreview::new();
-    for it in find(provider, plan, swaps).await? {
-        let outcome = match predict(&it.facts) {
-            Err((_, why)) => Err(format!("{}; {why}", it.cause())),
-            Ok(chosen) if !it.gains_from(&chosen) => continue,
-            Ok(Chosen { result, .. }) => {
-                let kept = it.current.iter().map(|name| format!(", and its volume {name} is kept"));
-                let workloads = plan.index.workloads_of(&it.key).filter(|it| it.kind != "App");
-                let effects =
-                    kept.chain(workloads.map(|it| format!("; {} is restarted", path_of(it))));
-                results.push(result.clone());
-                Ok(format!(
-                    "{}; its workloads restart{}; {}",
-                    it.cause(),
-                    String::from_iter(effects),
-                    result.message
-                ))
-            }
-        };
-        all.insert(it.key.claim_name(), outcome);
-    }
-    Ok(all)
-}
-
-/// Tests the old disks, and returns the PVCs for a rollback. Fails if one has no source.
-pub async fn prepare(
-    provider: &Provider<'_>,
-    plan: &Plan,
-    swaps: &[Restore],
-) -> Result<Vec<RollbackClaim>, Interrupted> {
-    let mut claims = vec![];
     let mut waiting = None;
-    for it in find(provider, plan, swaps).await? {
-        let chosen = match provider.choose_tested(it.facts.clone()).await {
-            Ok(chosen) if it.gains_from(&chosen) => chosen,
-            Ok(_) => continue,
-            Err(Stop::Failed(_, why)) => return Err(it.refusal(plan, &why)),
-            Err(wait) => {
-                waiting = Some(wait);
-                continue;
-            }
+    for key in claims.iter().filter(|key| plan.item(key).and_then(Item::data_name).is_some()) {
+        let Some(it) = observe(provider, plan, key, swaps).await? else { continue };
+        let chosen = match probe {
+            Probe::Mount => provider.choose_tested(it.facts.clone()).await,
+            Probe::Events => predict(&it.facts).map_err(|(reason, why)| Stop::Failed(reason, why)),
         };
 
-        // The disk may only be out of reach.
-        if let Some(volume) = it.loss.as_ref().and(it.current.as_ref()) {
-            provider.keep_disk(volume).await?;
+        match chosen {
+            Ok(chosen) if it.gains_from(&chosen) => all.push(it.change(Ok(chosen))),
+            Ok(_) => {}
+            Err(Stop::Failed(_, why)) => all.push(it.change(Err(why))),
+            // The tests of the other disks start meanwhile.
+            Err(wait) => waiting = Some(wait),
         }
-
-        // A rollback deletes the PVC with the permissions of the Site.
-        let namespace = it.key.namespace.as_deref().unwrap_or_default();
-        let bindings = Api::namespaced(provider.ctx.client.clone(), namespace);
-        create_if_absent(&bindings, &app_binding(namespace)).await?;
-
-        let volume = chosen.result.volume.filter(|_| !matches!(chosen.source, Source::Store(_)));
-        claims.push(RollbackClaim { claim: it.key.claim_name(), volume });
     }
-    waiting.map_or(Ok(claims), |wait| Err(wait.into()))
+    waiting.map_or(Ok(all), |wait| Err(wait.into()))
 }

@@ -3,7 +3,7 @@
 use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::mounts::is_unconfirmed;
-use super::volumes::{claim_key, terminating};
+use super::volumes::terminating;
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
@@ -56,20 +56,22 @@ pub fn mixed_notices(job: &Job, plan: &Plan, results: &[ClaimResult]) -> Vec<Res
     let is_old =
         |it: &&ClaimResult| matches!(it.source, ClaimSource::Snapshot | ClaimSource::Store);
     let describe = |old: &ClaimResult| {
-        let key = claim_key(&old.claim);
+        let key = ObjectKey::of_claim(&old.claim);
         let workloads: Vec<_> =
             plan.index.workloads_of(&key).filter(|it| it.kind != "App").collect();
         let is_beside = |it: &&ClaimResult| {
-            plan.index.workloads_of(&claim_key(&it.claim)).any(|it| workloads.contains(&it))
+            plan.index
+                .workloads_of(&ObjectKey::of_claim(&it.claim))
+                .any(|it| workloads.contains(&it))
         };
         let claims: Vec<_> = results.iter().filter(is_beside).map(|it| it.claim.clone()).collect();
         let newer = &results.iter().filter(is_beside).find(|it| it.newer)?.claim;
         let why = format!(
             "has the data of the backup, but PVC {newer} of the same workload may be newer. If they must fit together, as a \
-             database and its log do, run `{}`",
-            Command::Rollback { id: &job.site.id, at: plan.index.time?, claims }
+             database and its log do, run"
         );
-        Some(plan.notice(&key, Reason::VolumeNewer, why))
+        let command = Command::Rollback { id: &job.site.id, at: plan.index.time?, claims };
+        Some(plan.notice(&key, Reason::VolumeNewer, why).with_command(Some(command)))
     };
     results.iter().filter(is_old).filter_map(describe).collect()
 }
@@ -77,7 +79,7 @@ pub fn mixed_notices(job: &Job, plan: &Plan, results: &[ClaimResult]) -> Vec<Res
 pub fn failures(job: &Job, problems: Vec<Problem>) -> Vec<RestoreFailure> {
     problems
         .into_iter()
-        .map(|it| notice(&job.name, &claim_key(&it.claim), "v1", it.reason, it.message))
+        .map(|it| notice(&job.name, &ObjectKey::of_claim(&it.claim), "v1", it.reason, it.message))
         .collect()
 }
 
@@ -183,7 +185,7 @@ impl RestoreContext {
                 && it.backup.reason == Reason::VolumeLost.as_str()
         };
         if let Some(hold) = holds.iter().rfind(is_fuller).filter(|_| self.options.wants_latest) {
-            return Ok(format!("; {}", hold.backup.describe(&job.site.id)));
+            return Ok(format!("; {}", hold.backup.describe()));
         }
         let is_wanted = |claim: &String| {
             entry.has_data_of(claim)

@@ -23,7 +23,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 impl RestoreContext {
     /// Returns a failure for each problem, once waiting cannot help or the wait has expired.
     /// `namespaces` are those that the recovery answers for.
-    pub(super) async fn check_serving(
+    pub async fn check_serving(
         &self,
         plan: &Plan,
         namespaces: Vec<String>,
@@ -62,7 +62,7 @@ impl RestoreContext {
 
     /// Waits until each created custom resource has as many ready Pods as it had in service. Returns
     /// failures for the others once the wait has expired.
-    pub(super) async fn check_operators(
+    pub async fn check_operators(
         &self,
         plan: &mut Plan,
         created: &Created,

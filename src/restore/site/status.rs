@@ -165,7 +165,7 @@ impl RestoreContext {
             return;
         }
         let details = |of: &&RestoreFailure| {
-            format!("{}: {}", of.object.as_deref().unwrap_or_default(), of.message)
+            format!("{}: {}", of.object.as_deref().unwrap_or_default(), of.in_words())
         };
         let details: Vec<String> = lost.iter().map(details).collect();
         let site = ObjectReference {
@@ -324,8 +324,8 @@ impl RestoreContext {
             return Ok(());
         }
         let why = failures.first().map(|failure| match &failure.object {
-            Some(object) => format!("{object}: {}", failure.message),
-            None => failure.message.clone(),
+            Some(object) => format!("{object}: {}", failure.in_words()),
+            None => failure.in_words(),
         });
         let command = match failures.iter().all(|it| it.reason == Reason::SiteLives.as_str()) {
             true => None,
@@ -334,7 +334,8 @@ impl RestoreContext {
         if let (Some(first), Some(command), true) =
             (failures.first_mut(), &command, self.rules.sites == Sites::Lost)
         {
-            first.message += &format!(". To try this Site again, run `{command}`");
+            first.message = format!("{}. To try this Site again, run", first.in_words());
+            first.command = Some(command.clone());
         }
         give_up(
             &self.sites(),

@@ -31,11 +31,6 @@ use crate::restore::volume::wording::{other_data, other_data_advice};
 /// The maximum number of missing volumes that a Site lists.
 const MAX_LISTED: usize = 100;
 
-pub fn claim_key(claim: &str) -> ObjectKey {
-    let (namespace, name) = claim.split_once('/').unwrap_or_default();
-    ObjectKey::new("", "PersistentVolumeClaim", Some(namespace), name)
-}
-
 fn recorded(site: &Site) -> &[RestoredVolume] {
     site.status.as_ref().map_or(&[], |status| &status.missing_volumes)
 }
@@ -143,8 +138,8 @@ impl RestoreContext {
         ClaimPolicy::new(site, runs_all && job.is_site(), self.accept_data_loss)
     }
 
-    pub(super) async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {
-        let ObjectKey { namespace, name, .. } = claim_key(claim);
+    pub async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {
+        let ObjectKey { namespace, name, .. } = ObjectKey::of_claim(claim);
         Ok(untyped::get(&self.cluster.client, "PersistentVolumeClaim", namespace.as_deref(), &name)
             .await?)
     }
@@ -195,7 +190,7 @@ impl RestoreContext {
         it: &RestoredVolume,
     ) -> Result<RestoreFailure, Interrupted> {
         let why = other_data_advice(&self.observe_recorded(job, it, None).await?);
-        Ok(notice(&job.name, &claim_key(&it.claim), "v1", Reason::DiskMissing, why))
+        Ok(notice(&job.name, &ObjectKey::of_claim(&it.claim), "v1", Reason::DiskMissing, why))
     }
 
     /// Fails if the Site still lacks a volume that this backup does not contain, in a namespace
@@ -208,7 +203,7 @@ impl RestoreContext {
     ) -> Result<(), Interrupted> {
         let mut failures = vec![];
         for it in recorded(site) {
-            let key = claim_key(&it.claim);
+            let key = ObjectKey::of_claim(&it.claim);
             let item = plan.item(&key);
             if !plan.is_in_running_part(&key)
                 || item.is_some_and(|item| item.data_name() == Some(&it.volume))
@@ -272,7 +267,7 @@ impl RestoreContext {
                 && plan.claims.hooks_fill(
                     &it.claim,
                     it.source,
-                    is_in_use(plan, &claim_key(&it.claim)),
+                    is_in_use(plan, &ObjectKey::of_claim(&it.claim)),
                 );
             it.source == VolumeSource::Empty
                 && plan.claims.content(&it.claim) != ClaimContent::Scratch
@@ -280,7 +275,7 @@ impl RestoreContext {
         };
         let mut refused = vec![];
         for it in volumes.iter().filter(is_filled) {
-            let key = claim_key(&it.claim);
+            let key = ObjectKey::of_claim(&it.claim);
             let namespace = key.namespace.as_deref().unwrap_or_default();
             let api: Api<PersistentVolumeClaim> =
                 Api::namespaced(self.cluster.client.clone(), namespace);

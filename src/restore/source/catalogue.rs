@@ -87,9 +87,10 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     let stopped = |error| store_error(&error);
     let source = &restore.spec.source;
     let named = source.sites.as_ref().or(source.apps.as_ref());
-    let since = source.recycle_bin.as_ref().and_then(|it| Some(("sinceTime", it.since_time?)));
-    let time =
-        since.or(named.and_then(|it| it.at_time).or(source.at_time).map(|at| ("atTime", at)));
+    let since =
+        source.recycle_bin.as_ref().and_then(|it| Some(("sinceTime (--since)", it.since_time?)));
+    let time = since
+        .or(named.and_then(|it| it.at_time).or(source.at_time).map(|at| ("atTime (--at)", at)));
     if let Some(why) = time.and_then(|(field, at)| future_time_error(field, at, restore)) {
         return Err(SourceError::Refused(Reason::TimeNotCome, why));
     }
@@ -232,7 +233,7 @@ async fn describe_ids(
         known_apps(store, ids).await.map_err(|it| store_error(&it))?
     {
         let what = format!(
-            "it belongs to App {name} of Site {}; to restore the App, use source.apps.ids",
+            "it belongs to App {name} of Site {}; to restore the App, use source.apps.ids (`kubectl reprieve restore app ID`)",
             site.name
         );
         actual.insert(id, what);

@@ -123,7 +123,7 @@ async fn use_held(
         "this Restore uses backup {}. The older backup {} lacks all later work, and is held because {}",
         chosen.backup.name,
         held.name,
-        held.describe(&site.id)
+        held.describe()
     );
     Ok(Some(id_failure(&site.name, &site.id, Reason::FullerBackup, message)))
 }

@@ -135,7 +135,7 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
         None if request.status.iter().any(|it| it.is_from_elsewhere()) => {
             Err(nothing_to_restore(format!(
                 "DeletionRequest {name} ran in another cluster; list its IDs in source.sites or source.apps, and set \
-             includePurged: true"
+             includePurged: true (--include-purged)"
             )))
         }
         None => Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything"))),
@@ -148,7 +148,7 @@ fn scope_of_backups(facts: &Facts) -> Result<RestoreScope, SourceError> {
         let job = match job_of_backup(name, backup.as_ref()) {
             Ok(job) => job,
             Err(failure) => {
-                scope.failed.push(failed(failure));
+                scope.failed.push(failed(*failure));
                 continue;
             }
         };
@@ -171,9 +171,10 @@ fn scope_of_backups(facts: &Facts) -> Result<RestoreScope, SourceError> {
     Ok(scope)
 }
 
-fn job_of_backup(name: &str, backup: Option<&Backup>) -> Result<Job, RestoreFailure> {
+fn job_of_backup(name: &str, backup: Option<&Backup>) -> Result<Job, Box<RestoreFailure>> {
     let object = Some(format!("{} Backup {name}", names::API_VERSION));
-    let fail = |site: &str, reason, message: String| failure(site, object, reason, message);
+    let fail =
+        |site: &str, reason, message: String| Box::new(failure(site, object, reason, message));
     let Some(backup) = backup else {
         let message = "the Backup does not exist; see kubectl get backups".to_owned();
         return Err(fail("", Reason::BackupNotFound, message));

@@ -198,7 +198,7 @@ pub fn apps(
                 Some(entry) => (
                     Reason::EntityTypeMismatch,
                     format!(
-                        "this is the ID of Site {}; to restore the Site, use source.sites.ids",
+                        "this is the ID of Site {}; to restore the Site, use source.sites.ids (`kubectl reprieve restore site ID`)",
                         entry.site.name
                     ),
                 ),

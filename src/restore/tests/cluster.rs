@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::operator::Stored;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::Content;
 use crate::journal::details::{Details, Writer};
 use crate::journal::facts::{Body, Origin, Version};
-use crate::journal::reversals::Reversal;
 use crate::restore::database_fixtures::at;
 
 pub const SITES: [&str; 2] = ["acme", "bolt"];
@@ -26,7 +26,7 @@ pub struct Cluster {
     pub journal: Vec<Version>,
     /// By the position of their event.
     pub bodies: BTreeMap<u64, (Value, Details)>,
-    pub reversals: Vec<Reversal>,
+    pub reversals: Vec<Stored>,
 }
 
 pub fn data_of(object: &Value) -> Data {

@@ -1,27 +1,19 @@
 //! Runs the command of every entry of a healthy fleet, and `restore all`, each from the same start (invariant I15).
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
 use super::cluster::{Cluster, SITES};
 use super::operator::request_of;
+use super::recovery::{Recovery, Writes};
 use super::week::{AUTOSCALER, DATABASE, INGRESS, generate, key};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::outline::Outline;
-use crate::restore::action::Action;
-use crate::restore::action::decide::decide;
-use crate::restore::action::facts::{Existing, Subject};
+use crate::journal::details::Writer;
 use crate::restore::action::rules::{Differing, Rules, Sites};
 use crate::restore::gate::decide::judge;
-use crate::restore::gate::facts::{Proposal, Swap, Tenant};
-use crate::restore::removal::{Neighbour, obstacles};
 use crate::restore::timeline::describe::command;
 use crate::restore::timeline::proposal::History;
 
 const WEEKS: u64 = 200;
-
-type Writes = BTreeMap<ObjectKey, Option<Value>>;
 
 /// Whether a customer would still reach the shop, and the database would run on the disks that it has now. It uses
 /// none of the operator's code.
@@ -60,99 +52,97 @@ fn serves(cluster: &Cluster, writes: &Writes, site: &str) -> bool {
         && own().filter(|it| it.is_pvc()).all(has_disk)
 }
 
-/// Connects the plan with the gate as the operator does.
-fn proposal(cluster: &Cluster, writes: &mut Writes) -> Proposal {
-    let removed = writes.iter().filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect();
-    let staying =
-        obstacles(&removed, &Vec::from_iter(cluster.objects.values().filter_map(Neighbour::of)));
-    writes.retain(|key, _| !staying.contains_key(key));
-
-    let mut proposal = Proposal::default();
-    for (key, object) in writes.clone() {
-        match object {
-            None => _ = proposal.removals.insert(key),
-            Some(_) if key.is_pvc() => _ = proposal.swaps.insert(key, Swap::Replace(None)),
-            Some(object) => {
-                proposal.writes.insert(key.clone(), Outline::of(&key, &object));
-                proposal.earlier.insert(key);
-            }
-        }
-    }
-    proposal
-}
-
 #[test]
 fn no_command_harms_a_healthy_tenant() {
-    let mut prevented = 0;
+    let mut refused = 0;
     let mut previews = 0;
     for seed in 0..WEEKS {
-        let (cluster, backup) = &generate(seed);
+        let (cluster, _) = &generate(seed);
         let timeline = cluster.timeline();
+        let history = History::of(timeline.iter().flat_map(|it| &it.parts));
 
         for (entry, part) in
             timeline.iter().flat_map(|entry| entry.parts.iter().map(move |it| (entry, it)))
         {
             let site = &part.site.name;
-            let is_own = |key: &ObjectKey| key.namespace.as_ref() == Some(site);
-            let tenant = &Tenant::of(
-                cluster
-                    .objects
-                    .iter()
-                    .filter(|it| is_own(it.0))
-                    .filter_map(|(key, it)| Outline::of(key, it)),
-            );
-            let mut plan = cluster.plan(&request_of(&command(&[entry], &[], true), &timeline));
-            plan.objects.retain(|key, _| is_own(key));
-
-            let verdict = judge(
-                tenant,
-                &Proposal { built_on: plan.built_on, ..proposal(cluster, &mut plan.objects) },
-            );
-            let is_harmless = serves(cluster, &plan.objects, site);
-            let case =
-                format!("seed {seed}, {:?} {}: {verdict:?}", part.first().action, part.first().key);
-            assert!(is_harmless || verdict.is_err(), "{case}");
-            prevented += u64::from(!is_harmless);
+            let request = request_of(&command(&[entry], &[], true), &timeline);
+            let plan = cluster.plan_of(&[site], &request);
+            let first = part.first();
+            let case = format!("seed {seed}, {:?} {}: {:?}", first.action, first.key, plan.refusal);
+            assert!(serves(cluster, &plan.objects, site), "{case}");
+            refused += u64::from(plan.refusal.is_some());
 
             // A preview with its own Service is recognized only while an older shop runs.
             let has_older_shop = cluster.objects.contains_key(&key(site, "Deployment.apps/shop"));
             if part.events.iter().all(|it| it.key.name.starts_with("preview"))
                 && (has_older_shop || part.events.len() == 1)
             {
-                assert!(verdict.is_ok() && plan.objects.len() == part.events.len(), "{case}");
+                assert_eq!(plan.objects.len(), part.events.len(), "{case}");
                 previews += 1;
             }
 
-            let history = History::of(timeline.iter().flat_map(|it| &it.parts));
+            let tenant = &cluster.tenant(site);
             let listed = judge(tenant, &history.proposal(part, tenant));
             let has_command = part.events.iter().any(|it| !it.is_undone);
             assert!(
-                !has_command || listed.is_ok() == verdict.is_ok(),
+                !has_command || listed.is_ok() == plan.refusal.is_none(),
                 "{case}, but the timeline says {listed:?}"
             );
         }
-
-        let rules = &Rules {
-            sites: Sites::Lost,
-            differing: Differing::OverwriteNewcomer,
-            ..Rules::default()
-        };
-        let overwritten = backup.iter().filter_map(|saved| {
-            let key = ObjectKey::of(saved)?;
-            let action = decide(
-                rules,
-                &key,
-                Subject::Existing(&Existing::new(saved, cluster.objects.get(&key)?, None)),
-            );
-            (action == Action::Overwrite).then(|| (key, Some(saved.clone())))
-        });
-        let writes = overwritten.collect();
-        assert!(
-            SITES.iter().all(|site| serves(cluster, &writes, site)),
-            "seed {seed}: restore all"
-        );
     }
 
-    eprintln!("The gate has refused {prevented} harmful undos, and passed {previews} previews.");
-    assert!(prevented > WEEKS && previews > WEEKS);
+    eprintln!("The gate has refused {refused} undos, and passed {previews} previews.");
+    assert!(refused > WEEKS && previews > WEEKS);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fate {
+    Healthy,
+    Lost,
+    /// Git has deployed it again, and its chart has generated another password.
+    Redeployed,
+}
+
+#[test]
+fn restore_all_brings_lost_tenants_back_and_overwrites_only_new_passwords() {
+    let rules =
+        Rules { sites: Sites::Lost, differing: Differing::OverwriteNewcomer, ..Rules::default() };
+    for seed in 0..WEEKS {
+        let (mut cluster, mut backup) = generate(seed);
+        for (site, turn) in SITES.into_iter().zip(seed as usize..) {
+            let fate = [Fate::Healthy, Fate::Lost, Fate::Redeployed][turn % 3];
+            let secret = key(site, "Secret/db");
+            for password in ["saved", "later"] {
+                let data = serde_json::json!({"data": {"password": password}});
+                cluster.patch(&secret, Some(&data), Some(Writer::Manager("helm".into())));
+                backup.extend((password == "saved").then(|| cluster.objects[&secret].clone()));
+            }
+
+            let saved = backup.iter().filter(|it| it["metadata"]["namespace"] == site);
+            let mut recovery = Recovery::new(site, rules, saved.clone().cloned());
+            if fate != Fate::Healthy {
+                recovery.plan.surviving_namespaces = None;
+            }
+            match fate {
+                Fate::Healthy => {}
+                Fate::Lost => cluster.objects.retain(|key, _| key.namespace != secret.namespace),
+                Fate::Redeployed => _ = recovery.plan.redeployed.insert(site.to_owned()),
+            }
+
+            let outcome = recovery.run(&cluster);
+            let case = format!("seed {seed}, {site}, {fate:?}: {:?}", outcome.refusal);
+            let overwritten = outcome.writes.keys().filter(|it| cluster.objects.contains_key(it));
+            let expected = (fate == Fate::Redeployed).then_some(&secret);
+            assert_eq!(Vec::from_iter(overwritten), Vec::from_iter(expected), "{case}");
+            assert!(!outcome.has_failed || fate == Fate::Healthy, "{case}");
+
+            if fate == Fate::Lost {
+                assert_eq!(outcome.writes.len(), saved.count(), "{case}");
+                let created =
+                    outcome.writes.iter().filter_map(|(key, it)| Some((key.clone(), it.clone()?)));
+                cluster.objects.extend(created);
+            }
+            assert!(serves(&cluster, &outcome.writes, site), "{case}");
+        }
+    }
 }

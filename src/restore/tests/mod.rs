@@ -11,6 +11,8 @@ mod cluster;
 mod healthy_fleet;
 mod operator;
 mod oracle;
+mod reads;
+mod recovery;
 mod verdicts;
 mod week;
 mod world;
@@ -20,6 +22,7 @@ use fastrand::Rng;
 use self::world::{Step, World};
 
 const STEPS: usize = 12;
+const MAX_FAILURES: usize = 20;
 
 fn play(steps: &[Step]) -> Result<World, String> {
     let mut world = World::new();
@@ -45,6 +48,14 @@ fn shrink(mut steps: Vec<Step>) -> Vec<Step> {
     }
 }
 
+/// Returns the shrunk history if it fails.
+fn play_seed(seed: u64) -> Result<World, String> {
+    let mut random = Rng::with_seed(seed);
+    let steps = Vec::from_iter((0..STEPS).map(|_| Step::random(&mut random)));
+    play(&steps)
+        .map_err(|_| format!("seed {seed}: {}", play(&shrink(steps)).err().unwrap_or_default()))
+}
+
 #[test]
 fn undos_in_any_order_give_the_state_without_the_undone_actions() {
     let number = |name, default: u64| {
@@ -53,17 +64,23 @@ fn undos_in_any_order_give_the_state_without_the_undone_actions() {
     let first = number("REPRIEVE_TEST_SEED", 0);
     let mut judged = 0;
     let mut ambiguous = 0;
+    let mut failed = vec![];
 
     for seed in first..first + number("REPRIEVE_TEST_HISTORIES", 2000) {
-        let mut random = Rng::with_seed(seed);
-        let steps = Vec::from_iter((0..STEPS).map(|_| Step::random(&mut random)));
-        let world = play(&steps).unwrap_or_else(|_| {
-            panic!("seed {seed}: {}", play(&shrink(steps)).err().unwrap_or_default())
-        });
-        judged += world.judged;
-        ambiguous += world.ambiguous;
+        match play_seed(seed) {
+            Ok(world) => {
+                judged += world.judged;
+                ambiguous += world.ambiguous;
+            }
+            Err(history) => {
+                eprintln!("{history}\n");
+                failed.push(seed);
+            }
+        }
+        assert!(failed.len() < MAX_FAILURES, "the seeds {failed:?} fail");
     }
 
+    assert_eq!(failed, [0; 0], "these seeds fail");
     eprintln!("The oracle has judged {judged} undone objects, and had no answer for {ambiguous}.");
     assert!(judged > 3 * ambiguous);
 }

@@ -1,36 +1,50 @@
-//! Connects the real grouping and decisions as the operator does.
+//! Reads the simulated journal as the operator reads the real one, and plans an undo from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Data, SITES, data_of};
-use crate::cluster::objects::autoscalers::Autoscaler;
+use super::recovery::{Recovery, Writes};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
 use crate::journal::details::Writer;
-use crate::journal::facts::Origin;
-use crate::journal::reversals::{Reversal, hidden_by};
+use crate::journal::facts::{Entries, Instance, Origin, Version};
+use crate::journal::reversals::{Hidden, Reversal, hidden_by};
 use crate::journal::timeline::entries::{Entry, find, group};
 use crate::journal::timeline::event::events_of;
-use crate::restore::action::Action;
-use crate::restore::action::decide::{decide, reverted, target};
-use crate::restore::action::facts::{Existing, Subject};
-use crate::restore::action::rules::{Differing, Rules};
-use crate::restore::undo::changes::decide::{self as changes, Wanted};
-use crate::restore::undo::changes::facts::{Facts, Live, in_order};
-use crate::restore::undo::decide as deletions;
+use crate::kinds::{ObjectSelector, Time};
+use crate::restore::action::rules::{Archive, Differing, Rules};
+use crate::restore::database_fixtures::at;
+use crate::restore::undo::changes::reads::Scope;
+use crate::restore::undo::changes::recorded::Recorded;
 use crate::restore::undo::request::Request;
+use crate::restore::undo::{changes, decide};
 use crate::store::Identity;
 
+#[derive(Default)]
 pub struct Plan {
-    pub writes: BTreeMap<ObjectKey, Option<Data>>,
+    pub restore: String,
+    pub objects: Writes,
     pub has_failed: bool,
-    /// The whole objects of those writes, and the PVCs with their earlier volumes.
-    pub objects: BTreeMap<ObjectKey, Option<Value>>,
-    pub built_on: Vec<ObjectKey>,
-    pub reversal: Reversal,
+    pub refusal: Option<String>,
+    pub recoveries: Vec<Recovery>,
+    reversals: Vec<Stored>,
+}
+
+/// A reversal in the journal of a Site.
+#[derive(Clone)]
+pub struct Stored {
+    site: String,
+    time: Time,
+    reversal: Reversal,
+}
+
+impl Plan {
+    pub fn writes(&self) -> BTreeMap<ObjectKey, Option<Data>> {
+        self.objects.iter().map(|(key, it)| (key.clone(), it.as_ref().map(data_of))).collect()
+    }
 }
 
 /// Returns what a printed command asks for.
@@ -49,42 +63,85 @@ pub fn request_of(command: &str, timeline: &[Entry]) -> Request {
     }
 }
 
+fn identity(name: &str) -> Identity {
+    Identity { name: name.into(), uid: name.into(), id: name.into() }
+}
+
 impl Cluster {
+    fn journal_of(&self, site: &str) -> impl Iterator<Item = &Version> {
+        self.journal.iter().filter(move |it| it.key.namespace.as_deref() == Some(site))
+    }
+
+    /// Also returns the start of the earliest undo that it has read.
+    fn hidden(&self, site: &str, mut since: Time) -> (Hidden, Time) {
+        let mut all = vec![];
+        for stored in self.reversals.iter().rev().filter(|it| it.site == site) {
+            if stored.time >= since {
+                since = since.min(stored.reversal.since);
+                all.insert(0, stored.reversal.clone());
+            }
+        }
+        (hidden_by(&all), since)
+    }
+
     pub fn timeline(&self) -> Vec<Entry> {
-        let events = events_of(&self.journal, &hidden_by(&self.reversals), |_| true);
-        group(SITES.map(|name| {
-            let site = Identity { name: name.into(), uid: name.into(), id: name.into() };
-            let own = events.iter().filter(|it| it.key.namespace.as_deref() == Some(name));
-            (Arc::new(site), own.cloned().collect())
+        group(SITES.map(|site| {
+            let journal = Vec::from_iter(self.journal_of(site).cloned());
+            (Arc::new(identity(site)), events_of(&journal, &self.hidden(site, at(0)).0, |_| true))
         }))
     }
 
-    pub fn plan(&self, request: &Request) -> Plan {
+    /// Returns the deletions, and the other events.
+    fn read(&self, site: &str, request: &Request) -> (Vec<Version>, Recorded) {
         let since = request.since_time;
-        let selected = Vec::from_iter(
-            self.journal.iter().filter(|it| request.selects(it) && !request.spares(it)),
+        let lead = since.plus_seconds(-request.lead_seconds());
+        let (deleted, others): (Vec<_>, Vec<_>) =
+            self.journal_of(site).partition(|it| it.origin == Origin::Deletion);
+        let mut deleted = Vec::from_iter(deleted.into_iter().filter(|it| it.seen >= lead).cloned());
+        let mut versions = request.take_spared(&[], &mut deleted);
+        versions.extend(others.into_iter().filter(|it| it.seen >= since).cloned());
+
+        let mut recorded = Recorded::of(Entries { versions, gaps: vec![] }, since);
+        let (hidden, start) = self.hidden(site, since);
+        recorded.hidden = hidden;
+        let keys = BTreeSet::from_iter(
+            recorded.versions.keys().chain(deleted.iter().map(|it| &it.key)).cloned(),
         );
-        let keys: BTreeSet<_> = selected.iter().map(|it| &it.key).collect();
-        let is_read = |it: &&crate::journal::facts::Version| {
-            keys.contains(&it.key) && !(it.origin == Origin::Deletion && request.spares(it))
-        };
-        let deleted = Vec::from_iter(
-            self.journal
-                .iter()
-                .filter(is_read)
-                .filter(|it| it.origin == Origin::Deletion && it.seen >= since)
-                .cloned(),
-        );
+        for earlier in self.journal_of(site).filter(|it| (start..since).contains(&it.seen)) {
+            if keys.contains(&earlier.key) {
+                recorded.versions.entry(earlier.key.clone()).or_default().push(earlier.clone());
+            }
+        }
+        (deleted, recorded)
+    }
+
+    pub fn plan(&self, request: &Request) -> Plan {
+        self.plan_of(&SITES, request)
+    }
+
+    pub fn plan_of(&self, sites: &[&str], request: &Request) -> Plan {
+        let mut plan = Plan { restore: format!("undo-{}", self.second), ..Plan::default() };
+        for site in sites.iter().filter(|it| self.journal_of(it).any(|it| request.selects(it))) {
+            self.add_site(site, request, &mut plan);
+        }
+        plan
+    }
+
+    fn add_site(&self, site: &str, request: &Request, plan: &mut Plan) {
+        let since = request.since_time;
+        let (deleted, recorded) = self.read(site, request);
+        let live = self.objects_of(site).map(|(key, it)| (key.clone(), Instance::of(it))).collect();
         let none = &Default::default();
-        let facts = deletions::Facts {
+        let volumes = &Default::default();
+        let deletions = decide::Facts {
             since,
             until: request.until_time,
             events: request.events.as_ref(),
             versions: &deleted,
             earlier: &[],
-            live: &Default::default(),
+            live: &live,
             apps: &Default::default(),
-            volumes: &Default::default(),
+            volumes,
             members: &[],
             retired: none,
             requested: none,
@@ -92,137 +149,60 @@ impl Cluster {
             include: &[],
             needed: BTreeSet::new(),
         };
-        let restored = deletions::select(&facts).restored;
-
-        let takes_back =
-            selected.iter().filter_map(|it| it.details.writer.restore().cloned()).collect();
-        let reversal = Reversal {
-            restore: format!("undo-{}", self.second),
+        let scope = Scope {
+            site: &identity(site),
+            request,
             since,
-            hidden: BTreeMap::new(),
-            takes_back,
+            include: &[],
+            exclude: &[],
+            volumes,
+            lost_namespaces: vec![],
+            described: &[],
+            reads: self,
         };
-        let mut plan = Plan {
-            writes: BTreeMap::new(),
-            has_failed: false,
-            objects: BTreeMap::new(),
-            built_on: vec![],
-            reversal,
-        };
-        let hidden = &hidden_by(&self.reversals);
-        let start =
-            self.reversals.iter().map(|it| it.since).fold(since.plus_seconds(-30), Ord::min);
-        for key in &keys {
-            let live = self.objects.get(key).map(|it| Live {
-                content: Content::of(it),
-                object: it.clone(),
-                is_autoscaled: self
-                    .objects
-                    .values()
-                    .any(|scaler| Autoscaler::of(scaler).scales(key, 1)),
-            });
-            let facts = Facts {
-                events: in_order(
-                    self.journal.iter().filter(|it| it.key == **key && it.seen >= start),
-                ),
-                deleted: restored.iter().copied().find(|it| it.key == **key),
-                request,
-                since,
-                hidden,
-                live,
-                busy_since: None,
-                has_later_gap: false,
-                is_named: false,
-            };
-            self.plan_object(key, &facts, &mut plan);
+        let (selected, planned) =
+            changes::plan(&scope, &recorded, deletions).now_or_never().unwrap().unwrap();
+
+        plan.has_failed |= !planned.failures(site).is_empty();
+        plan.reversals.extend(planned.reversal(since).map(|it| Stored {
+            site: site.to_owned(),
+            time: at(self.second),
+            reversal: Reversal { restore: plan.restore.clone(), ..it },
+        }));
+        if selected.restored.is_empty() && !planned.follow_up.has_writes() {
+            return;
         }
-        plan
-    }
 
-    fn plan_object(&self, key: &ObjectKey, facts: &Facts<'_>, plan: &mut Plan) {
-        let load = |at: usize| (at, self.bodies[&facts.events[at].position()].clone());
-        let bodies = || facts.needed_bodies().into_iter().map(load).collect();
-        let decision = changes::decide(facts, None)
-            .or_else(|| changes::decide(facts, Some(&bodies())))
-            .unwrap();
-        plan.has_failed |= decision.causes.iter().any(|it| it.is_remainder());
-        plan.built_on
-            .extend(decision.causes.iter().filter(|it| it.is_later_work(key)).map(|_| key.clone()));
-        plan.reversal.hidden.extend(decision.hidden);
+        let differing =
+            if request.revert { Differing::OverwriteStandIn } else { Differing::RefuseStandIn };
+        let rules = Rules { archive: Archive::Events, differing, ..Rules::default() };
+        let archive = planned.archive(&selected).into_iter().map(|it| self.body(it).0);
+        let mut recovery = Recovery::new(site, rules, archive);
+        recovery.job.overwrites = planned.overwrites;
+        recovery.job.follow_up = planned.follow_up;
 
-        let wanted = match (&decision.wanted, facts.deleted) {
-            (Wanted::Current, _) | (Wanted::AsDeleted, None) => return,
-            (Wanted::AsDeleted, Some(version)) | (&Wanted::Version(version), _) => {
-                Some(&self.bodies[&version.position()].0)
-            }
-            (Wanted::Merged(_, object), _) => Some(object),
-            (Wanted::Absent, _) => None,
-        };
-        let differing = if facts.request.revert {
-            Differing::OverwriteStandIn
-        } else {
-            Differing::RefuseStandIn
-        };
-        let rules = &Rules { differing, ..Rules::default() };
-        let action = match (wanted, &facts.live) {
-            (_, None) => Action::Create,
-            (None, Some(Live { object, .. })) => decide(
-                rules,
-                key,
-                Subject::Added {
-                    live: Some(object),
-                    fingerprint: &fingerprint(object, true),
-                    need: Ok(None),
-                },
-            ),
-            (Some(wanted), Some(live)) => {
-                let is_planned = !matches!(decision.wanted, Wanted::AsDeleted);
-                let planned =
-                    is_planned.then(|| changes::overwrite(facts, live, decision.is_stand_in));
-                decide(
-                    rules,
-                    key,
-                    Subject::Existing(&Existing::new(wanted, &live.object, planned.as_ref())),
-                )
-            }
-        };
-
-        plan.has_failed |= matches!(action, Action::Refuse(..));
-        if matches!(action, Action::Create | Action::Overwrite | Action::Remove) || key.is_pvc() {
-            let whole = |it: &Value| {
-                facts.live.iter().fold(it.clone(), |it, live| {
-                    with_routine_fields(&it, &live.object, live.is_autoscaled)
-                })
-            };
-            plan.objects.insert(key.clone(), wanted.map(whole));
-            plan.writes.insert(key.clone(), wanted.map(data_of));
-        }
+        let outcome = recovery.run(self);
+        plan.objects.extend(outcome.writes);
+        plan.has_failed |= outcome.has_failed;
+        plan.refusal = plan.refusal.take().or(outcome.refusal);
+        plan.recoveries.push(recovery);
     }
 
     pub fn apply(&mut self, plan: &Plan) {
-        for (key, data) in &plan.writes {
-            self.write(key, *data, Some(Writer::Reprieve(Some(plan.reversal.restore.clone()))));
+        for (key, data) in plan.writes() {
+            self.write(&key, data, Some(Writer::Reprieve(Some(plan.restore.clone()))));
         }
-        self.reversals.push(plan.reversal.clone());
+        self.reversals.extend_from_slice(&plan.reversals);
     }
 
-    /// Whether the final plan finds a remainder in an object that was overwritten while it was `bad`.
-    pub fn has_remainder(&self, key: &ObjectKey, bad: &Value, wanted: &Value) -> bool {
-        let written = reverted(wanted, bad);
-        let object =
-            Existing { written: Some(&written), ..Existing::new(wanted, &self.objects[key], None) };
-        matches!(decide(&Rules::default(), key, Subject::Existing(&object)), Action::Refuse(..))
-    }
-
-    /// Returns what `restore --object --revert` writes.
+    /// Returns what `restore --object --revert` writes into an existing object.
     pub fn revert(&self, key: &ObjectKey, saved: &Value) -> Option<Data> {
-        let rules = &Rules { differing: Differing::OverwriteNamed, ..Rules::default() };
-        let mut wanted = saved.clone();
-        wanted["metadata"] = json!({"name": key.name, "namespace": key.namespace});
+        self.objects.get(key)?;
+        let rules = Rules { differing: Differing::OverwriteNamed, ..Rules::default() };
+        let mut recovery = Recovery::new(key.namespace.as_ref()?, rules, [saved.clone()]);
+        let named: ObjectSelector = serde_json::from_value(json!({"name": key.name})).unwrap();
+        recovery.include.push(named);
 
-        let object =
-            Existing { is_named: true, ..Existing::new(&wanted, self.objects.get(key)?, None) };
-        (decide(rules, key, Subject::Existing(&object)) == Action::Overwrite)
-            .then(|| data_of(&target(rules, key, &object)))
+        recovery.run(self).writes.remove(key)?.as_ref().map(data_of)
     }
 }

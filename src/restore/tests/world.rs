@@ -185,17 +185,17 @@ impl World {
         let by_period = is_same.then(|| self.cluster.plan(&period));
         let plan = self.undo(request)?;
         self.check(
-            by_period.is_none_or(|it| it.writes == plan.writes),
+            by_period.is_none_or(|it| it.writes() == plan.writes()),
             "a period has another plan",
         )?;
         self.check(
-            plan.writes.is_empty() || entry.events().any(|it| !it.is_undone),
+            plan.objects.is_empty() || entry.events().any(|it| !it.is_undone),
             "the timeline called it undone",
         )?;
 
         self.cluster.second += 20;
         match step.kind {
-            Kind::UndoAndRegret if !plan.writes.is_empty() => {
+            Kind::UndoAndRegret if !plan.objects.is_empty() => {
                 let timeline = self.cluster.timeline();
                 self.undo(&request_of(
                     &command(&[timeline.last().unwrap()], &[], true),
@@ -207,25 +207,22 @@ impl World {
                 )
             }
             Kind::UndoAgainstSync => {
-                for key in plan.writes.keys() {
-                    let Some((bad, wanted)) =
-                        objects.get(key).zip(self.cluster.objects.get(key).cloned())
-                    else {
-                        continue;
-                    };
-                    self.write(key, Some(data_of(bad)), Some(Writer::Manager("helm".into())));
-                    self.check(
-                        self.cluster.has_remainder(key, bad, &wanted),
-                        "verified after a sync",
-                    )?;
+                let mut synced = 0;
+                for key in plan.objects.keys() {
+                    let Some(bad) = objects.get(key) else { continue };
+                    if self.cluster.objects.contains_key(key) {
+                        self.write(key, Some(data_of(bad)), Some(Writer::Manager("helm".into())));
+                        synced += 1;
+                    }
                 }
-                Ok(())
+                let left = plan.recoveries.iter().map(|it| it.remainder(&self.cluster));
+                self.check(left.sum::<usize>() == synced, "verified after a sync")
             }
             _ => {
                 let again = self.cluster.plan(request);
                 self.cluster.apply(&again);
                 self.check(
-                    again.writes.is_empty() && !again.has_failed,
+                    again.objects.is_empty() && !again.has_failed,
                     "a repetition has work to do",
                 )
             }
@@ -238,11 +235,11 @@ impl World {
         let before = self.cluster.state();
         let plan = self.cluster.plan(request);
         self.log.push(format!("undo {:?}", Vec::from_iter(events.iter().map(Version::position))));
-        for ((key, data), position) in plan.writes.iter().zip(self.cluster.revision + 1..) {
+        for ((key, data), position) in plan.writes().iter().zip(self.cluster.revision + 1..) {
             self.log.push(format!("  #{position} {key} = {data:?}"));
         }
 
-        self.tell_oracles(&events, &plan.reversal.restore);
+        self.tell_oracles(&events, &plan.restore);
         self.cluster.apply(&plan);
 
         self.check(!plan.has_failed, "the printed command fails")?;
@@ -262,6 +259,10 @@ impl World {
             let undos = self.undos.entry(key.clone()).or_default();
             let own = Vec::from_iter(events.iter().filter(|it| it.key == *key));
             let previous = oracle.clone();
+            // An undo concerns only the Sites of its entry.
+            if events.iter().all(|it| it.key.namespace != key.namespace) {
+                continue;
+            }
 
             match undos.iter().position(|(name, _)| Some(name) == taken_back) {
                 None if own.is_empty() => continue,
@@ -283,7 +284,7 @@ impl World {
 
 /// Whether each written field is one that the undone events have written.
 fn stays_inside(plan: &Plan, events: &[Version], before: &State) -> bool {
-    plan.writes.iter().all(|(key, data)| {
+    plan.writes().iter().all(|(key, data)| {
         let mut changed = (0..FIELDS.len())
             .filter(|at| before.get(key).map(|it| it[*at]) != data.map(|it| it[*at]));
         changed.all(|at| {

@@ -23,7 +23,7 @@ use crate::restore::undo::observe::Disks;
 use crate::restore::undo::site::SiteUndo;
 use crate::store::Identity;
 
-const MAX_IN_FLIGHT: usize = 16;
+const MAX_IN_FLIGHT: usize = 32;
 /// This bounds the memory.
 const MAX_EVENTS: usize = 80_000;
 /// A list shares this number of files of each sort among its Sites, within these bounds.
@@ -103,7 +103,7 @@ pub async fn read(
     for &site in sites {
         if count > MAX_EVENTS {
             let cause = format!(
-                "only about {MAX_EVENTS} events are read at once; name a Site or choose a later sinceTime"
+                "only about {MAX_EVENTS} events are read at once; name a Site or choose a later sinceTime (--since)"
             );
             gaps.add(
                 site,

@@ -196,7 +196,7 @@ impl Search<'_> {
             let ids: BTreeSet<_> = self.neighbours.values().map(EntryId::to_string).collect();
             let ids = listed(&Vec::from_iter(ids), MAX_NAMED);
             let why = format!(
-                "these Sites have other entries from about the same time, which stay: {ids}. If a Site needs one of them in order to serve, add its ID"
+                "these Sites have other entries from about the same time, which stay: {ids}"
             );
             self.choice.notices.push(failure("", None, Reason::Excluded, why));
         }

@@ -27,7 +27,7 @@ pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreF
     let why = format!(
         "objects that were deleted between {from} and {to} may stay lost, because {cause} and the \
          Site has no backup from that time or before. Check the Site, and deploy it again if \
-         something is missing. If the accident began later, choose a later sinceTime"
+         something is missing. If the accident began later, choose a later sinceTime (--since)"
     );
     failure(&site.name, None, Reason::JournalGap, why)
 }
@@ -69,7 +69,7 @@ pub fn unrecorded_changes(site: &Identity, gap: &Gap) -> RestoreFailure {
     let Gap { from, to, cause, kind, .. } = gap;
     let why = format!(
         "changes {}between {from} and {to} may not be undone, because {cause}. Compare the Site with \
-         a backup: `kubectl reprieve diff site/{}`. If the accident began later, choose a later sinceTime",
+         a backup: `kubectl reprieve diff site/{}`. If the accident began later, choose a later sinceTime (--since)",
         kind.as_ref().map(|kind| format!("to the kind {kind} ")).unwrap_or_default(),
         site.name
     );
@@ -79,7 +79,7 @@ pub fn unrecorded_changes(site: &Identity, gap: &Gap) -> RestoreFailure {
 pub fn bin_off(site: &Site) -> RestoreFailure {
     let why = format!(
         "its deletions are not recorded, because the recycle bin is off in DeletionPolicy {}. Run \
-         `{}` to get what a backup has, or name only the other Sites with source.recycleBin.ids. See \
+         `{}` to get what a backup has, or name only the other Sites with source.recycleBin.ids (--site). See \
          docs/reference/retention.md#recycle-bin",
         site.spec.policy_ref.name,
         Command::Restore { id: &site.spec.id, at: None },
@@ -96,7 +96,7 @@ pub fn before_creation(
     let why = format!(
         "deletions from before {created} are not undone, because this Site object did not exist \
          yet. They began at {} with {}. Restore those from an earlier backup, or choose a later \
-         sinceTime",
+         sinceTime (--since)",
         deleted.first()?.seen,
         named(deleted.iter().map(|it| &it.key))?,
     );
@@ -106,7 +106,7 @@ pub fn before_creation(
 pub fn lost_namespace(site: &Identity, name: &str, why: &str) -> RestoreFailure {
     let restore = Command::Restore { id: &site.id, at: None };
     let why = format!(
-        "namespace {name} is lost, and {why}, or run `{restore}` and then undo with spec.revert"
+        "namespace {name} is lost, and {why}, or run `{restore}` and then undo with spec.revert (--revert)"
     );
     failure(&site.name, None, Reason::NamespaceLost, why)
 }
@@ -121,7 +121,7 @@ pub fn replaced_namespace(site: &Identity, name: &str) -> RestoreFailure {
 
 pub fn unmatched(selector: &ObjectSelector, since: Time) -> RestoreFailure {
     let why = format!(
-        "spec.include ({selector}) matches no deletion or change since {since} that can be undone"
+        "spec.include (--object) with {selector} matches no deletion or change since {since} that can be undone"
     );
     failure("", None, Reason::NothingToRestore, why)
 }

@@ -17,7 +17,7 @@ use crate::journal::facts::Version;
 use crate::journal::read::{Events, Journal, STALLED, settle};
 use crate::kinds::check::is_scratch;
 use crate::kinds::{DeletionPolicy, ObjectSelector, Reason, Site, TargetKind, Time};
-use crate::restore::archive::plan::matches;
+use crate::restore::archive::plan::is_selected;
 use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
 use crate::store::{CatalogueEntry, Identity, Store};
 
@@ -50,7 +50,7 @@ pub fn check_period(since: Time, until: Option<Time>) -> Result<(), SourceError>
     let Some(until) = until.filter(|until| *until < since) else { return Ok(()) };
     Err(SourceError::Refused(
         Reason::NothingToRestore,
-        format!("untilTime {until} is earlier than sinceTime {since}"),
+        format!("untilTime (--until) {until} is earlier than sinceTime (--since) {since}"),
     ))
 }
 
@@ -174,7 +174,7 @@ impl<'a> Undo<'a> {
         let mut choice = Choice::default();
         let known: HashSet<_> = sites.iter().map(|it| &it.spec.id).collect();
         for id in self.source.ids.iter().flatten().filter(|id| !known.contains(id)) {
-            let why = "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
+            let why = "no existing Site has this ID. For a Site that is gone, use source.sites.ids (`kubectl reprieve restore site ID`)";
             choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
         }
 
@@ -227,7 +227,8 @@ impl<'a> Undo<'a> {
         let policy = &site.spec.policy_ref.name;
         let coverage = Some(self.coverage.clone());
         let opened = Journal::open(self.store, &identity, policy, coverage, self.now).await;
-        Ok(opened.map_err(|it| store_error(&it))?.of_history(site.history()).split_by_uid())
+        let journal = opened.map_err(|it| store_error(&it))?.with_policies(site.policies(self.now));
+        Ok(journal.of_history(site.history()).split_by_uid())
     }
 
     /// Reads nothing unless the Site's policy has `statefulKinds`.
@@ -291,8 +292,7 @@ impl<'a> Undo<'a> {
     }
 
     pub fn is_selected(&self, key: &ObjectKey) -> bool {
-        (self.include.is_empty() || self.include.iter().any(|it| matches(it, key)))
-            && !self.exclude.iter().any(|it| matches(it, key))
+        is_selected(self.include, self.exclude, key)
     }
 
     /// Whether a PVC needs a backup for its data.

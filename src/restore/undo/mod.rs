@@ -36,7 +36,8 @@ use crate::restore::job::failure;
 use crate::restore::source::selection::{SiteReversal, store_error};
 use crate::store::Store;
 
-const MAX_IN_FLIGHT: usize = 8;
+/// Most of the time for a Site is spent waiting for the store.
+const MAX_IN_FLIGHT: usize = 32;
 
 pub async fn choose(
     ctx: &Context,
@@ -48,7 +49,7 @@ pub async fn choose(
         Some(ids) => Box::pin(entries::resolve(ctx, store, source, ids)).await?,
         None => (Request::of(source), Choice::default()),
     };
-    let source = &Request { restart: spec.restart, revert: spec.revert, ..request };
+    let source = &Request { revert: spec.revert, ..request };
     let (undo, sites) = Undo::observe(ctx, store, source).await?;
     let undo = &Undo {
         include: spec.include.as_deref().unwrap_or_default(),

@@ -9,6 +9,7 @@ use crate::cluster::objects::routine::Routine;
 use crate::journal::facts::{Origin, Version};
 use crate::kinds::format::{counted, listed, shell_word, site_argument};
 use crate::kinds::{Command, Reason, RestoreFailure, Time};
+use crate::restore::archive;
 use crate::restore::job::failure;
 use crate::store::Identity;
 
@@ -35,12 +36,19 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
     });
     let passed = selected.passed_over.iter().map(|it| {
         let command = Command::FromBin { id: &site.id, volumes: Vec::from_iter(it.volume.clone()) };
-        (Reason::VolumeInBin, format!("PVC {} had another volume until {}, which stays in the bin; to use that one, run `{command}`", it.key.claim_name(), it.seen))
+        let why = format!(
+            "had another volume until {}, which stays in the bin; to use that one, run",
+            it.seen
+        );
+        archive::notice(&site.name, &it.key, "v1", Reason::VolumeInBin, why)
+            .with_command(Some(command))
     });
     let releases = selected.restored.iter().filter_map(|it| {
-    let (release, namespace) = (it.uninstalled.as_ref()?, it.key.namespace.as_ref()?);
-    Some((Reason::WasBeingDeleted, format!("Helm counts a restored release as uninstalled; before its next upgrade, run `helm rollback {release} -n {namespace}`")))
-});
+        let (release, namespace) = (it.uninstalled.as_ref()?, it.key.namespace.as_ref()?);
+        let why = "Helm counts a restored release as uninstalled; before its next upgrade, run";
+        let command = format!("helm rollback {release} -n {namespace}");
+        Some(failure(&site.name, None, Reason::WasBeingDeleted, why).with_command(Some(command)))
+    });
     let earlier = named(selected.deleted_earlier.iter().copied()).map(|all| {
         let why = format!(
             "not taken from a backup, because they were deleted before this period: {all}. To \
@@ -54,11 +62,11 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
     from_backup
         .into_iter()
         .chain(earlier)
-        .chain(releases)
         .chain(purged)
-        .chain(passed)
         .chain(repeated)
         .map(|(reason, why)| failure(&site.name, None, reason, why))
+        .chain(releases)
+        .chain(passed)
         .collect()
 }
 
@@ -85,7 +93,7 @@ fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
 /// Mentions the Sites with changes in the period, for an undo that reverses only deletions.
 pub fn changed(sites: &[String]) -> Option<RestoreFailure> {
     let why = format!(
-        "objects were also changed in this period, in {}. To undo that too, set source.recycleBin.changes",
+        "objects were also changed in this period, in {}. To undo that too, set source.recycleBin.changes (--changes)",
         listed(sites, MAX_NAMED)
     );
     (!sites.is_empty()).then(|| failure("", None, Reason::ChangesNotUndone, why))

@@ -199,9 +199,9 @@ fn describe(request: &Request, site: &Identity, causes: &[&Version]) -> Option<R
     let flags = UndoFlags { remove_added: request.remove_added, revert: request.revert };
 
     let why = format!(
-        "the tenant stays down, because another entry has deleted or broken {}. To undo that too, run `{}`",
+        "the tenant stays down, because another entry has deleted or broken {}. To undo that too, run",
         named(causes.iter().map(|it| &it.key))?,
-        Command::UndoEntries { ids: Vec::from_iter(ids), site_ids: &[&site.id], flags },
     );
-    Some(failure(&site.name, None, Reason::WaitingForReady, why))
+    let command = Command::UndoEntries { ids: Vec::from_iter(ids), site_ids: &[&site.id], flags };
+    Some(failure(&site.name, None, Reason::WaitingForReady, why).with_command(Some(command)))
 }

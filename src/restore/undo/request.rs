@@ -4,8 +4,9 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::journal::facts::Version;
-use crate::journal::timeline::event::event_hash;
-use crate::kinds::{EntryId, Time, UndoSource};
+use crate::journal::timeline::event::{STAND_IN_SECONDS, event_hash};
+use crate::kinds::{EntryId, ObjectSelector, Time, UndoSource};
+use crate::restore::archive::plan::is_named;
 
 #[derive(Clone)]
 pub struct Request {
@@ -16,7 +17,6 @@ pub struct Request {
     pub changes: bool,
     pub repairs: bool,
     pub remove_added: bool,
-    pub restart: bool,
     pub revert: bool,
     /// The IDs of the selected entries.
     pub entries: Vec<String>,
@@ -35,7 +35,6 @@ impl Request {
             changes: source.changes,
             repairs: source.repairs,
             remove_added: source.remove_added,
-            restart: false,
             revert: false,
             entries: source.entries.clone().unwrap_or_default(),
             neighbours: HashMap::new(),
@@ -69,5 +68,17 @@ impl Request {
     /// Whether an event is Reprieve's own work, and the user has not asked to reverse that.
     pub fn spares(&self, version: &Version) -> bool {
         version.is_by_reprieve() && !(self.selects(version) && (self.repairs || self.has_entries()))
+    }
+
+    /// Takes the removals by earlier undos out of the deletions, because they stay.
+    pub fn take_spared(&self, include: &[ObjectSelector], all: &mut Vec<Version>) -> Vec<Version> {
+        let spared = all.iter().filter(|it| self.spares(it) && !is_named(include, &it.key));
+        let spared: HashSet<_> = spared.map(|it| it.instance.uid.clone()).collect();
+        all.extract_if(.., |it| spared.contains(&it.instance.uid)).collect()
+    }
+
+    /// What an entry's objects need may have been deleted this long before them.
+    pub fn lead_seconds(&self) -> i64 {
+        if self.has_entries() { STAND_IN_SECONDS } else { 0 }
     }
 }

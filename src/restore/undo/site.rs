@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use super::changes;
+use super::changes::reads::{self, Scope};
 use super::changes::recorded::{self, Recorded};
-use super::changes::{self, Planned};
 use super::databases::{self, LiveMember};
 use super::decide::{Facts, Selected, backups_for, select};
 use super::deletions::Deletions;
@@ -18,16 +19,13 @@ use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::read::{Journal, Query};
-use crate::journal::timeline::event::STAND_IN_SECONDS;
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
-use crate::restore::archive::plan::is_named;
+use crate::restore::ending::Ending;
 use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
-use crate::restore::serving::{self, Expected};
 use crate::restore::source::selection::{Choice, Chosen, SiteReversal, SourceError, store_error};
+use crate::restore::tenants::Verdicts;
 use crate::store::{CatalogueEntry, Identity};
 
-/// What an entry's objects need may have been deleted this long before them.
-const NEED_SECONDS: i64 = STAND_IN_SECONDS;
 /// A deletion this long before the period may be the real start of the accident.
 const LEAD_SECONDS: i64 = 300;
 /// So many files or objects are read to name some of the deletions that an undo does not cover.
@@ -149,18 +147,20 @@ impl<'a> SiteUndo<'a> {
 
         let mut choice =
             Choice { failures: std::mem::take(&mut self.deletions.failures), ..Choice::default() };
-        let mut selected = self.select(&observed, BTreeSet::new());
-        let mut planned = Planned::default();
-        if undo.source.changes {
-            let (archives, deleted) = (&self.archives, &self.deletions.versions);
-            planned = changes::plan(undo, &self.site, &recorded, archives, deleted, &mut selected)
-                .await
-                .map_err(unavailable)?;
-        }
-        if !planned.needed.is_empty() {
-            let wider = self.select(&observed, planned.needed.clone());
-            planned.add_needed(&mut selected, wider);
-        }
+        let described = undo.described_in(&self.site).await.map_err(unavailable)?;
+        let scope = Scope {
+            site: &self.identity,
+            request: undo.source,
+            since: self.since,
+            include: undo.include,
+            exclude: undo.exclude,
+            volumes: &undo.disks.volumes,
+            lost_namespaces: self.lost_namespaces.keys().collect(),
+            described: &described,
+            reads: &reads::Cluster { undo, archives: &self.archives },
+        };
+        let planned = Box::pin(changes::plan(&scope, &recorded, self.facts(&observed))).await;
+        let (mut selected, mut planned) = planned.map_err(unavailable)?;
         choice.notices = planned.notices(&self.identity.name);
         choice.failures.extend(planned.failures(&self.identity.name));
         uncertain.left.retain(|key| {
@@ -206,14 +206,14 @@ impl<'a> SiteUndo<'a> {
             let claims = selected.restored.iter().filter(|it| it.key.is_pvc());
             planned.follow_up.claims_deleted =
                 claims.map(|it| it.details.earliest.unwrap_or(it.seen)).min();
-            let described = undo.described_in(&self.site).await.map_err(unavailable)?;
             planned.follow_up.state =
                 described.iter().flat_map(|it| it.state()).map(|(key, _)| key).collect();
 
-            let restored =
-                selected.restored.iter().map(|it| planned.adjusted.get(&it.key).unwrap_or(it));
-            let restored = Vec::from_iter(restored);
-            choice.chosen.push(self.write(&restored, planned.overwrites, planned.follow_up).await?);
+            let overwrites = std::mem::take(&mut planned.overwrites);
+            let follow_up = std::mem::take(&mut planned.follow_up);
+            choice
+                .chosen
+                .push(self.write(&planned.archive(&selected), overwrites, follow_up).await?);
         }
 
         if !has_work
@@ -221,7 +221,7 @@ impl<'a> SiteUndo<'a> {
             && undo.include.is_empty()
             && undo.exclude.is_empty()
         {
-            choice.failures.extend(self.outages().await?);
+            choice.failures.extend(self.outages().await.map_err(unavailable)?);
         }
         let mut outside = vec![];
         if !undo.source.has_entries() && (has_work || undo.source.ids.is_some()) {
@@ -255,8 +255,7 @@ impl<'a> SiteUndo<'a> {
     ) -> crate::cluster::Result<HashSet<String>> {
         self.deletions.versions = deleted;
         let observed = self.observe().await?;
-        Ok(self
-            .select(&observed, BTreeSet::new())
+        Ok(select(&self.facts(&observed))
             .suspect
             .iter()
             .map(|it| it.instance.uid.clone())
@@ -288,22 +287,14 @@ impl<'a> SiteUndo<'a> {
         Ok(recorded)
     }
 
-    /// Checks a Site that has nothing to undo. It is not waited for, because nothing has been repaired.
-    async fn outages(&self) -> Result<Vec<RestoreFailure>, SourceError> {
-        let expected = Expected {
-            namespaces: self.site.namespace_names().into_iter().collect(),
-            disturbed_since: Some(self.since),
-            served_since: Some(self.since),
-            covers_everything: true,
-            ..Expected::default()
-        };
-        let problems = serving::check(self.undo.ctx, &expected).await.map_err(unavailable)?;
-
-        let outages = problems.iter().filter(|it| it.is_outage).map(|problem| {
-            let why = format!("there is nothing to undo, but the tenant does not serve: {problem}");
-            failure(&self.identity.name, None, Reason::WaitingForReady, why)
-        });
-        Ok(outages.take(MAX_SAMPLED).collect())
+    /// Judges a Site that has nothing to undo. It is not waited for, because nothing has been repaired.
+    async fn outages(&self) -> crate::cluster::Result<Vec<RestoreFailure>> {
+        let name = &self.identity.name;
+        let verdicts = Verdicts::of_untouched(self.undo.ctx, name).await?;
+        Ok(match verdicts.ending(name, &[]) {
+            Ending::Failed(failures) => failures,
+            Ending::Verified | Ending::Waiting(_) => vec![],
+        })
     }
 
     async fn outside(
@@ -329,18 +320,14 @@ impl<'a> SiteUndo<'a> {
 
     async fn read_deletions(&mut self) -> Result<(), SourceError> {
         let Undo { source, include, .. } = self.undo;
-        let lead = if source.has_entries() { NEED_SECONDS } else { 0 };
-        let query = Query::deletions(Undo::own_since(&self.site, self.since.plus_seconds(-lead)));
+        let since = self.since.plus_seconds(-source.lead_seconds());
+        let query = Query::deletions(Undo::own_since(&self.site, since));
         let namespaces = self.site.namespace_names();
         let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
         let entries = self.journal.read(&mut self.archives, query, is_own).await;
         let mut entries = entries.map_err(|it| store_error(&it))?;
 
-        let spared =
-            entries.versions.iter().filter(|it| source.spares(it) && !is_named(include, &it.key));
-        let spared: HashSet<_> = spared.map(|it| it.instance.uid.clone()).collect();
-        self.spared =
-            entries.versions.extract_if(.., |it| spared.contains(&it.instance.uid)).collect();
+        self.spared = source.take_spared(include, &mut entries.versions);
         self.uncertain.sort_out(source, include, &mut entries.versions);
         self.deletions = Deletions::of(&self.identity, entries, self.undo.source.until_time);
         self.deletions.versions.extend(self.undo.claims_of(&self.site));
@@ -482,15 +469,15 @@ impl<'a> SiteUndo<'a> {
         Ok(Observed { live, retired, apps, members, gone_owners })
     }
 
-    fn select<'b>(&'b self, observed: &'b Observed, needed: BTreeSet<ObjectKey>) -> Selected<'b> {
+    fn facts<'b>(&'b self, observed: &'b Observed) -> Facts<'b> {
         let Observed { live, apps, members, retired, gone_owners } = observed;
-        select(&Facts {
+        Facts {
             events: self.undo.source.events.as_ref(),
             retired,
             since: self.since,
             until: self.undo.source.until_time,
             include: self.undo.include,
-            needed,
+            needed: BTreeSet::new(),
             earlier: &self.earlier,
             versions: &self.deletions.versions,
             volumes: &self.undo.disks.volumes,
@@ -499,7 +486,7 @@ impl<'a> SiteUndo<'a> {
             apps,
             members,
             gone_owners,
-        })
+        }
     }
 
     /// Takes the objects of each lost namespace that cannot come back out of the undo.
@@ -534,7 +521,7 @@ impl<'a> SiteUndo<'a> {
         let why = if *state != State::Emptied {
             "Kubernetes has not emptied it yet. Undo again later"
         } else if selected.restored.iter().all(|it| it.key != key) {
-            "the journal lacks its deletion in this period. Choose an earlier sinceTime"
+            "the journal lacks its deletion in this period. Choose an earlier sinceTime (--since)"
         } else if !self.undo.include.is_empty() || !self.undo.is_selected(&key) {
             "it comes back only as a whole. Undo without selecting objects"
         } else {

@@ -276,7 +276,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
 }
 
 /// Names each retained volume that may be newer than the backup and is not `used`, with the command that binds it.
-fn later_volumes(facts: &Facts, used: Option<&String>) -> String {
+pub fn later_volumes(facts: &Facts, used: Option<&String>) -> String {
     let own = facts.volume.iter().filter(|it| {
         it.released.is_some() && it.may_be_kept_for(&facts.site_id) && facts.wanted.was_bound
     });

@@ -99,12 +99,10 @@ pub fn volumes_in_bin(
     let mut newest: Vec<&Volume> = volumes.iter().collect();
     newest.sort_by_key(|it| std::cmp::Reverse(it.released));
     newest.truncate(MAX_BINNED);
-    let old = status.conditions.get(ConditionType::VolumesInBin).map_or("", |it| &it.message);
-    let new: Vec<_> = newest
-        .iter()
-        .copied()
-        .filter(|it| !old.split([' ', '`']).any(|word| word == it.name))
-        .collect();
+    let mut new = newest.clone();
+    new.retain(|it| !status.binned_volumes.contains(&it.name));
+    status.binned_volumes = newest.iter().map(|it| it.name.clone()).collect();
+
     let message = describe_binned(&site.spec.id, &newest);
     let why = message.as_deref().map(|it| (Reason::VolumeInBin, it));
     status.conditions.set_abnormal(ConditionType::VolumesInBin, why, site.metadata.generation, now);

@@ -29,4 +29,19 @@ impl Store {
     {
         self.put_once(&layout::restore_selection(uid), selection).await
     }
+
+    /// Returns the writes of the plan to which the Restore with this UID is held.
+    pub async fn confirmed_writes<T: DeserializeOwned>(
+        &self,
+        uid: &str,
+    ) -> Result<Option<T>, StoreError> {
+        self.document(&layout::confirmed_writes(uid)).await
+    }
+
+    pub async fn record_confirmed_writes<T>(&self, uid: &str, writes: &T) -> Result<(), StoreError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        self.put_once(&layout::confirmed_writes(uid), writes).await.map(drop)
+    }
 }

@@ -98,10 +98,14 @@ impl Office {
         User::new(&self.sandbox, self.kubeconfig(name))
     }
 
-    /// Runs the plugin with space-separated arguments. See [`PluginUser::expect_planned`].
+    /// Runs the plugin with space-separated arguments. See [`PluginUser::expect_default`].
     #[track_caller]
     fn run(&self, user: &str, args: &str, code: i32, fragments: &[&str]) -> String {
-        PluginUser(self.kubeconfig(user)).expect_planned(args, code, fragments)
+        PluginUser(self.kubeconfig(user)).expect_default(
+            &Vec::from_iter(args.split(' ')),
+            code,
+            fragments,
+        )
     }
 
     /// Runs the plugin with `-o json`. Standard output must be exactly one JSON value.

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::Office;
 use crate::plugin_safety::Terminal;
+use crate::support::checks::elements;
 
 const PAGE: &str = "docs/recover.md";
 /// The passwords, and the start of each in base64.
@@ -98,13 +99,10 @@ async fn previews_and_reverts_without_surprises() {
         "invoices: runs again",
     ];
     let preview = office.run("oncall", "restore site site-4711 --dry-run", 3, &fragments);
-    let report = office.json("oncall", "restore site/acme --dry-run")["report"].take();
-    for (object, expected) in [
-        ("ConfigMap/acme/gone", "Create"),
-        ("ConfigMap/acme/banned", "Refuse"),
-        ("Secret/acme/payment", "Skip"),
-    ] {
-        assert_eq!(outcome(&report, object)["outcome"], expected);
+    let report = office.json("oncall", "restore site/acme --dry-run");
+    for (name, expected) in [("gone", "Create"), ("banned", "Refuse"), ("payment", "Skip")] {
+        let group = elements(&report["undo"]["groups"]).iter().find(|it| it["name"] == name);
+        assert_eq!(group.expect(name)["outcome"], expected);
     }
     office.follow(
         "oncall",
@@ -170,9 +168,11 @@ async fn previews_and_reverts_without_surprises() {
     let between =
         office.json("oncall", &format!("diff acme --backup {good} --to {before} --object secret"));
     assert_eq!(between["objects"].as_array().map(Vec::len), Some(1), "{between:#}");
+    // A repeat has nothing left to do, but a damage that the newest backup has needs an earlier one.
+    office.run("oncall", "restore site site-4711 --object secret/payment --revert", 0, &[]);
     office.run(
         "oncall",
-        "restore site site-4711 --object secret/payment --revert",
+        "restore site site-4711 --object configmap/flags --revert",
         3,
         &["match backup", "--at"],
     );

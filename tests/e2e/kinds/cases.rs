@@ -170,7 +170,6 @@ pub fn full(kind: &str) -> Value {
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
-        object["spec"]["restart"] = json!(true);
         object["spec"]["replace"] = json!(true);
         object["spec"]["confirmPlan"] = json!("9f86d081884c7d65");
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));

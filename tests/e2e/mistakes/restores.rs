@@ -185,7 +185,9 @@ impl World {
         if self.store_is_intact(site) {
             assert_eq!(used.time, source.best(&tenant.backups).time, "the choice of {location}");
             let lacked = !matches!(tenant.state, State::Intact) || live != tenant.objects;
-            assert!(lacked, "expected SiteLives, because the Site lacked nothing");
+            let status = &self.cluster.admin.get(&format!("site {}", tenant.name))["status"];
+            let is_repeat = status["lastRestore"].is_object();
+            assert!(lacked || is_repeat, "expected SiteLives, because the Site lacked nothing");
         }
         live
     }

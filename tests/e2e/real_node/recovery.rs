@@ -148,16 +148,16 @@ async fn a_second_try_gets_the_objects_and_rows_of_an_earlier_backup() {
         .admin
         .kubectl(r#"patch configmap settings -n acme -p {"data":{"host":"staging"}}"#)
         .expect_ok();
-    stage.restorer.expect_planned(&second_try, 3, &["nothing was changed"]);
+    stage.restorer.expect_line(&second_try, 3, &["nothing was changed"]);
     stage.purge("loss", &["acme"]);
     stage.restorer.expect_line("restore site site-acme --include-purged", 0, &[]);
     assert_eq!(host(), "staging");
 
-    stage.restorer.expect_planned(&second_try, 0, &["rolled back acme/data-db-0"]);
+    stage.restorer.expect_line(&second_try, 0, &["rolled back acme/data-db-0"]);
     assert_eq!(host(), "production");
     acme.expect_rows(&saved, &later);
 
     let newest = acme.wait_for_writes();
-    stage.restorer.expect_planned(&second_try, 3, &["nothing was changed"]);
+    stage.restorer.expect_line(&second_try, 3, &["nothing was changed"]);
     acme.expect_rows(&newest, &later);
 }

@@ -40,6 +40,14 @@ impl ChangedField {
     }
 }
 
+/// A field that has got a third value after a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Overwritten {
+    pub path: String,
+    /// Its values before the write, after it, and now. Null stands for an unset one.
+    pub values: [Value; 3],
+}
+
 /// The value of a field, unless it is unset.
 type Field<'a> = Option<&'a Value>;
 type Parts<'a> = BTreeMap<&'a str, &'a Value>;
@@ -141,7 +149,7 @@ impl<'a> Write<'a> {
         }
     }
 
-    fn reverted(&self, current: Field<'_>, kept: &mut Vec<String>) -> Option<Value> {
+    fn reverted(&self, current: Field<'_>, kept: &mut Vec<Overwritten>) -> Option<Value> {
         if self.before == self.after || current == self.before {
             return current.cloned();
         }
@@ -151,7 +159,9 @@ impl<'a> Write<'a> {
 
         let has_same_shape = current.is_some_and(|it| it.is_array() == self.is_list());
         let Some((inner, now)) = self.split().zip(parts(current)).filter(|_| has_same_shape) else {
-            kept.extend(self.shown_path());
+            let values =
+                [self.before, self.after, current].map(|it| it.cloned().unwrap_or_default());
+            kept.extend(self.shown_path().map(|path| Overwritten { path, values }));
             return current.cloned();
         };
         let mut result: Map<_, _> =
@@ -208,9 +218,9 @@ pub fn has_value(object: &Value, path: &str, value: u32) -> bool {
     digest(find(&comparable(object), path)) == value
 }
 
-/// Gives each field that still has its value from `after` the one from `before`. Returns the paths
-/// of the fields that have got a third value since.
-pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<String> {
+/// Gives each field that still has its value from `after` the one from `before`. Returns the fields
+/// that have got a third value since.
+pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<Overwritten> {
     let mut kept = vec![];
     let reverted = Write::of_object(&comparable(before), &comparable(after))
         .reverted(Some(current), &mut kept);
@@ -281,7 +291,9 @@ mod tests {
             paths,
             ["spec.containers.proxy", "spec.containers.web.args", "spec.containers.web.image"]
         );
-        assert_eq!(revert(&before, &after, &mut current), ["spec.containers.web.image"]);
+        let path = "spec.containers.web.image".to_owned();
+        let values = ["1", "2", "3"].map(Value::from);
+        assert_eq!(revert(&before, &after, &mut current), [Overwritten { path, values }]);
         assert_eq!(
             current,
             pod(json!([{"name": "proxy"}, {"name": "web", "image": "3", "args": ["a"]}]))

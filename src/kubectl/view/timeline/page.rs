@@ -14,7 +14,6 @@ use crate::kinds::{
     FleetHealth, HealthState, RestoreStatus, Time, Timeline, TimelineAction, TimelineEntry,
     TimelineOutage, Undone, names,
 };
-use crate::kubectl::view::advice::with_flags;
 use crate::kubectl::view::{screen, tenants};
 
 /// With more Sites, those with the same entries and the same state share a row.
@@ -96,7 +95,7 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, now: Time) -> String 
         .failures
         .iter()
         .chain(&status.notices)
-        .map(|it| printable(format!("{} {}", it.site, with_flags(&it.message)).trim()));
+        .map(|it| printable(format!("{} {}", it.site, it.message).trim()));
     let context = json!({
         "style": include_str!("page.css"),
         "since": timeline.since_time.map(in_utc),
@@ -178,7 +177,7 @@ fn mark(index: usize, item: &Item<'_>) -> Mark {
             other(
                 "gap",
                 "Gap",
-                format!("Events may be missing, because {}.", printable(&with_flags(&it.cause))),
+                format!("Events may be missing, because {}.", printable(&it.cause)),
                 facts,
             )
         }

@@ -4,9 +4,8 @@ use super::wording::{self, Item};
 use crate::cli::text::printable;
 use crate::kinds::format::counted;
 use crate::kinds::{RestoreStatus, Time, Timeline, TimelineEntry, Undone};
-use crate::kubectl::view::advice::with_flags;
 use crate::kubectl::view::reader::Reader;
-use crate::kubectl::view::undo::notices;
+use crate::kubectl::view::recovery_plan;
 use crate::kubectl::view::{screen, tasks, tenants};
 
 const MAX_SITES: usize = 5;
@@ -33,7 +32,7 @@ fn verdicts(timeline: &Timeline, reader: &Reader) -> String {
 pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> String {
     let title = title(timeline, status, reader);
     let remarks = status.failures.iter().chain(&status.notices).take(MAX_SITES).map(|it| {
-        let text = format!("{}: {}", it.site, with_flags(&it.message));
+        let text = format!("{}: {}", it.site, it.message);
         screen::wrapped("Note: ", text.trim_start_matches(": "))
     });
     let end = format!("{}\n{}", String::from_iter(remarks), verdicts(timeline, reader));
@@ -94,7 +93,7 @@ fn row(time: Time, item: &Item<'_>, is_suspected: bool, reader: &Reader) -> Vec<
             "gap".into(),
             sites(&it.sites, it.site_count),
             String::new(),
-            format!("events may be missing: {}", with_flags(&it.cause)),
+            format!("events may be missing: {}", it.cause),
         ],
     };
     vec![id, reader.short_time(time), sites, writer, what]
@@ -135,11 +134,13 @@ pub fn render_wide(timeline: &Timeline, status: &RestoreStatus, reader: &Reader)
                 "\ngap       {time} to {}, in {}\n  Events may be missing, because {}.\n",
                 reader.exact_time(it.end_time),
                 wording::sites(&it.sites, it.site_count, MAX_SITES),
-                printable(&with_flags(&it.cause)),
+                printable(&it.cause),
             ),
         };
     }
-    format!("{text}\n{}{}", notices(status), verdicts(timeline, reader)).trim_end().to_owned()
+    format!("{text}\n{}{}", recovery_plan::entries(status), verdicts(timeline, reader))
+        .trim_end()
+        .to_owned()
         + "\n"
 }
 

@@ -13,17 +13,10 @@ use crate::cluster::objects::outline::{Outline, Role};
 /// Only [`judge`] makes one.
 #[derive(Clone, Debug)]
 pub struct Permit {
-    objects: BTreeSet<ObjectKey>,
     /// The PVCs that must be saved first, because older data beside them could overwrite theirs.
     pub saves: BTreeSet<ObjectKey>,
     /// Whether a workload with a ready Pod stops or restarts.
     pub interrupts: bool,
-}
-
-impl Permit {
-    pub fn covers(&self, key: &ObjectKey) -> bool {
-        self.objects.contains(key)
-    }
 }
 
 /// A tenant before and after a proposal.
@@ -48,15 +41,8 @@ pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> 
         return Err(Box::new(harm));
     }
 
-    let Proposal { writes, removals, restarts, swaps, .. } = proposal;
+    let removals = &proposal.removals;
     Ok(Permit {
-        objects: writes
-            .keys()
-            .chain(removals)
-            .chain(restarts)
-            .chain(swaps.keys())
-            .cloned()
-            .collect(),
         saves: outlook.newer_peers().flat_map(|(_, peers)| peers).collect(),
         interrupts: outlook.interrupted().any(|it| it.has_ready_pod && !removals.contains(&it.key)),
     })

@@ -66,6 +66,7 @@ pub async fn read(
                 cluster.now(),
             );
             let journal = journal.await.map_err(failed)?.of_history(site.history());
+            let journal = journal.with_policies(site.policies(cluster.now()));
             changes =
                 journal.read(archives, Query::changes(*time), is_wanted).await.map_err(failed)?;
             journal

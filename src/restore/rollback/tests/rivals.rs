@@ -28,9 +28,7 @@ impl State {
                 world.restore.spec.rollback.as_mut().unwrap().confirm =
                     status.rollback.as_ref().map(|it| it.digest.clone());
                 // Other progress messages would only multiply the states.
-                status.conditions.retain(|it| {
-                    status.completion_time.is_some() || it.message.contains("the earlier rollback")
-                });
+                status.conditions.retain(|_| status.completion_time.is_some());
                 world.restore.status = Some(status);
             }
             Some(mut decision) => {
@@ -42,10 +40,9 @@ impl State {
     fn key(&self) -> String {
         let World { restore, other, site, set, claims, volumes, pod, namespace, .. } = &self.world;
         let plan = |status: &crate::kinds::RestoreStatus| {
-            status
-                .rollback
-                .as_ref()
-                .map(|it| (it.stage, it.digest.clone(), status.conditions.len()))
+            status.rollback.as_ref().map(|it| {
+                (it.stage, it.digest.clone(), it.follows.clone(), status.conditions.len())
+            })
         };
         let stored = [restore, other.as_ref().unwrap()]
             .map(|it| (it.has_ended(), it.status.as_ref().map(plan)));

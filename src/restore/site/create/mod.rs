@@ -6,7 +6,7 @@
 //! hands each outcome to `Results`. The policy decides what an outcome means for the site.
 
 mod follow_up;
-mod inputs;
+pub mod inputs;
 mod object_pass;
 mod owner_pass;
 mod policy;
@@ -14,37 +14,28 @@ mod pool;
 mod results;
 mod write;
 
-use std::collections::HashMap;
 use std::sync::atomic::AtomicI64;
 
 use inputs::Inputs;
 use results::Results;
 
-use super::attempt::{Created, Interrupted, Seen};
+use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::key::ObjectKey;
-use crate::restore::archive::{DesiredObject, Plan};
-use crate::restore::job::Job;
+use crate::restore::archive::DesiredObject;
 use crate::restore::objects::ObjectWriter;
 
-/// Creates the objects that are missing, and counts the objects that exist in `done`.
+/// Creates the objects that the plan has found missing, and counts the objects that exist in `done`.
 ///
-/// `seen` holds the objects that existed before. It is `None` if the Site was just created and
-/// nothing was listed. A site continues without objects that the cluster rejects. If `wait_expired`
-/// is set, it also continues without objects that it has been waiting to create.
+/// A site continues without objects that the cluster rejects. If `wait_expired` is set, it also continues
+/// without objects that it has been waiting to create.
 pub async fn create(
-    context: &RestoreContext,
-    writer: &ObjectWriter<'_>,
-    job: &Job,
-    plan: &Plan,
-    seen: Option<&HashMap<ObjectKey, Seen>>,
+    inputs: Inputs<'_>,
     done: &AtomicI64,
     wait_expired: bool,
 ) -> Result<Created, Interrupted> {
-    let inputs = Inputs { context, writer, job, plan, seen };
+    let Inputs { context, job, plan, seen, .. } = inputs;
     let mut results = Results::new(inputs, done, wait_expired);
-    results.missing_claims = context.missing_claims(plan).await?;
     let primaries = Box::pin(context.choose_primaries(job, plan, seen)).await?;
     results.created.primaries = primaries.by_owner;
     results.add_notices(primaries.notices);

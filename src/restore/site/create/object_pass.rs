@@ -10,10 +10,11 @@ use super::results::Results;
 use super::write::write_object;
 use crate::cluster::objects::apply_order::{APPS, CLAIMS, REVISIONS, rank, stage};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::Reason;
 use crate::restore::action::Action;
-use crate::restore::action::decide::decide;
 use crate::restore::archive::{DesiredObject, Item};
 use crate::restore::memory_budget;
+use crate::restore::objects::WriteError;
 use crate::restore::objects::revisions::{self, Orphans};
 use crate::restore::site::attempt::Interrupted;
 use crate::store::RawEntry;
@@ -69,7 +70,6 @@ impl ObjectPass<'_, '_> {
         // Deployments whose selector also matches the ReplicaSets of another Deployment.
         let mut postponed = vec![];
         while let Some(entry) = self.pool.drive(self.results, reader.next()).await? {
-            context.check_entry(job, plan, &entry)?;
             self.keep_template(&entry);
             let rank = rank(&entry.key);
             if plan.archived(&entry.key).is_none()
@@ -155,12 +155,22 @@ impl ObjectPass<'_, '_> {
 
     /// Returns whether a missing object must not be created, and if so records why.
     fn skip_missing(&mut self, entry: &RawEntry) -> bool {
-        let Inputs { context, plan, .. } = self.inputs;
-        let absent = self.results.created.left_out.iter().chain(&self.results.missing_claims);
+        let Inputs { plan, missing, .. } = self.inputs;
+        let key = &entry.key;
+        let lacking = plan.lacking_claim(key, self.results.created.left_out.iter());
 
-        match decide(&context.rules, &entry.key, plan.missing(entry, absent)) {
-            Action::Keep(reason, why) => self.results.leave_out(&entry.key, reason, why),
-            Action::Refuse(reason, why) => self.results.refuse(&entry.key, reason, why),
+        match (missing.get(key), lacking) {
+            (Some(Action::Keep(reason, why)), _) => {
+                self.results.leave_out(key, *reason, why.clone())
+            }
+            (Some(Action::Refuse(reason, why)), _) if !key.is_pvc() => {
+                self.results.refuse(key, *reason, why.clone())
+            }
+            (Some(Action::Refuse(reason, why)), _) => {
+                self.results.record(key.clone(), Err(WriteError::Failed(*reason, why.clone())));
+            }
+            // The cluster has just rejected its PVC.
+            (_, Some(why)) => self.results.refuse(key, Reason::DiskMissing, why),
             _ => return false,
         }
         true

@@ -49,7 +49,6 @@ pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<()
     if !need_fields.is_empty() {
         let mut reader = context.open(job, plan).await?;
         while let Some(entry) = pass.pool.drive(pass.results, reader.next()).await? {
-            context.check_entry(job, plan, &entry)?;
             if let Some(live) = need_fields.remove(&entry.key) {
                 pass.start_patch(entry.key.clone(), live, managed_fields(&entry)).await;
             }

@@ -66,8 +66,6 @@ pub struct Results<'a> {
     /// The first [`Verdict::Deferred`].
     deferred: Option<(Reason, String)>,
     pub owners: Owners,
-    /// The PVCs outside the plan that do not exist.
-    pub missing_claims: Vec<ObjectKey>,
     /// Set during the owner pass, whose objects have already been counted and reported.
     in_owner_pass: bool,
 }
@@ -102,7 +100,6 @@ impl<'a> Results<'a> {
                 ..Created::default()
             },
             failures: vec![],
-            missing_claims: vec![],
             unusable_namespaces: HashSet::new(),
             blocked: None,
             deferred: None,

@@ -2,7 +2,7 @@
 
 use crate::restore::archive::{DesiredObject, Plan, transform};
 use crate::restore::objects::{
-    ObjectWriter, OwnerPatch, WriteOutcome, Written, awaited_volume, check_unchanged,
+    ObjectWriter, OwnerPatch, WriteError, WriteOutcome, Written, awaited_volume, check_unchanged,
 };
 use crate::restore::site::attempt::Seen;
 use crate::restore::site::volumes;
@@ -61,9 +61,7 @@ async fn compare_seen(
         return writer.compare_existing(kind, desired).await;
     }
     // This part of the site kept running, so a difference is reported but is not a conflict.
-    let Some(live) = writer.read(kind, key).await? else {
-        return writer.create(desired, plan).await;
-    };
+    let live = writer.read(kind, key).await?.ok_or_else(WriteError::just_deleted)?;
     if awaited_volume(&live)
         .is_some_and(|volume| desired.item.volume_name.as_deref() == Some(volume))
     {

@@ -8,11 +8,12 @@ use kube::api::Api;
 use serde_json::{Value, json};
 
 use super::{NamespaceState, NamespaceStates, is_in_service, rules};
+use crate::cluster::client::impersonate::app_binding;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, Walk};
-use crate::cluster::{ObjectVersion, patch_if_unchanged};
+use crate::cluster::{ObjectVersion, create_if_absent, patch_if_unchanged};
 use crate::kinds::{Reason, Site, names};
 use crate::restore::action::rules::Sites;
 use crate::restore::archive::{Plan, app_id};
@@ -151,7 +152,7 @@ pub async fn adopt(
             if !context.rules.overwrites_newcomers() {
                 let key = ObjectKey::new("", "Namespace", None, &name);
                 let why = "the tenant was deployed before the restore, and was not changed. Replacing its PVCs and \
-                   regenerated Secrets needs spec.replace";
+                   regenerated Secrets needs spec.replace (--replace)";
                 return Err(Interrupted::Failed(vec![plan.notice(
                     &key,
                     Reason::AwaitingConfirmation,
@@ -164,6 +165,12 @@ pub async fn adopt(
         let patch = json!({ "metadata": { "labels": { (names::LABEL_SITE): job.name } } });
         patch_if_unchanged(&api, &ObjectVersion::of(&live), patch).await?;
         writer.record_new_namespace(&name);
+    }
+
+    // A rollback deletes a PVC with the permissions of the Site, whose controller is paused.
+    for name in &plan.redeployed {
+        let bindings = Api::namespaced(context.cluster.client.clone(), name);
+        create_if_absent(&bindings, &app_binding(name)).await?;
     }
     Ok(())
 }

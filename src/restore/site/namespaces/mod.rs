@@ -123,7 +123,7 @@ pub fn refusal(site: &Site, job: &Job) -> Option<(Reason, String)> {
         }
         DeletionPhase::Purging => format!(
             "the Site is being purged by DeletionRequest {request}; when the purge has ended, \
-             restore it using source.deletionRequestRef.name: {request}"
+             restore it using source.deletionRequestRef.name: {request}, or run `kubectl reprieve restore request {request}`"
         ),
     };
     Some((Reason::EntityNotActive, message))

@@ -17,6 +17,7 @@ use crate::kinds::{NamespaceRef, Reason, RestoreFailure, VerifiedSite, names};
 use crate::restore::archive::{DesiredObject, Item, Plan, ready_pods};
 use crate::restore::job::Job;
 use crate::restore::memory_budget;
+use crate::restore::objects::diff::is_edited_since_restore;
 use crate::restore::objects::{
     Cause, Difference, LiveObject, ObjectWriter, awaited_volume, check_unchanged,
     describe_replaced_volume, differences,
@@ -31,30 +32,33 @@ pub async fn find_existing(
 ) -> Result<HashMap<ObjectKey, Seen>, Interrupted> {
     let mut seen = HashMap::new();
     let mut take = |key: ObjectKey, live: Value| {
-        let Some(item) = plan.item(&key) else { return };
-        let terminating = !live["metadata"]["deletionTimestamp"].is_null();
-        let summary = LiveObject::of(&live, item, writer.since);
-        let owners = plan.is_in_running_part(&key);
-        // The digest covers neither the restore annotation nor the status, so check those
-        // separately.
-        let no_status = live["status"].as_object().is_none_or(serde_json::Map::is_empty);
-        let waits_for_status = item.status && !owners && no_status;
-        let is_lost = item.volume_name.is_some() && live["status"]["phase"] == "Lost";
-        let needs_work = terminating
-            || is_lost
-            || summary.unfinished
-            || waits_for_status
-            || awaited_volume(&live).is_some();
-        let is_ours = created_by_us(&live, writer.since) || summary.unfinished;
-        let has_owners = live["metadata"]["ownerReferences"].is_array();
-        let same = !needs_work && plan.is_equal(&key, live, owners);
-        seen.insert(
-            key,
-            Seen { live: summary, same, is_ours, has_owners, is_deleting: terminating },
-        );
+        seen.extend(seen_of(plan, &key, live, writer.since).map(|it| (key, it)));
     };
     read_back(writer, reads(writer, plan, |_, _| true), &mut take).await?;
     Ok(seen)
+}
+
+/// Compares a live object with the plan. Those that the operator has created at or after `since` are ours.
+pub fn seen_of(plan: &Plan, key: &ObjectKey, live: Value, since: &str) -> Option<Seen> {
+    let item = plan.item(key)?;
+    let terminating = !live["metadata"]["deletionTimestamp"].is_null();
+    let summary = LiveObject::of(&live, item, since);
+    let owners = plan.is_in_running_part(key);
+    // The digest covers neither the restore annotation nor the status, so check those
+    // separately.
+    let no_status = live["status"].as_object().is_none_or(serde_json::Map::is_empty);
+    let waits_for_status = item.status && !owners && no_status;
+    let is_lost = item.volume_name.is_some() && live["status"]["phase"] == "Lost";
+    let needs_work = terminating
+        || is_lost
+        || summary.unfinished
+        || waits_for_status
+        || awaited_volume(&live).is_some();
+    let is_ours = created_by_us(&live, since) || summary.unfinished;
+    let is_restored = is_ours || created_by_us(&live, "") && !is_edited_since_restore(&live);
+    let has_owners = live["metadata"]["ownerReferences"].is_array();
+    let same = !needs_work && plan.is_equal(key, live, owners);
+    Some(Seen { live: summary, same, is_ours, is_restored, has_owners, is_deleting: terminating })
 }
 
 /// Whether the restore must wait for an object that was fully or partly ready in the backup. Sites
@@ -218,9 +222,6 @@ async fn compare(
     let mut late: Vec<_> = plan.late().map(|(_, entry)| entry.clone()).collect();
     loop {
         let next = reader.next().await?;
-        if let Some(entry) = &next {
-            context.check_entry(job, plan, entry)?;
-        }
         let archived = next.is_some();
         let Some(entry) = next.or_else(|| late.pop()) else { return Ok(compared) };
         let key = entry.key.clone();

@@ -46,7 +46,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         defaults: Default::default(),
         accept_data_loss: false,
         movers: None,
-        preview_rollback: |_, _| unreachable!("no test is an undo"),
+        confirmed: None,
         run_hooks: true,
         volumes: Default::default(),
         options: Default::default(),

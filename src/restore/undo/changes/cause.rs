@@ -27,7 +27,10 @@ pub enum Cause {
 impl Cause {
     /// Whether the object may still be damaged, which fails the undo.
     pub fn is_remainder(self) -> bool {
-        matches!(self, Self::Later | Self::Busy | Self::Unknown | Self::StandIn | Self::Password)
+        matches!(
+            self,
+            Self::Kind | Self::Later | Self::Busy | Self::Unknown | Self::StandIn | Self::Password
+        )
     }
 
     /// Whether an added object stays because something builds on it.
@@ -48,7 +51,7 @@ impl Cause {
 
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Kind => "an undo overwrites no PVC or namespace",
+            Self::Kind => "an undo overwrites no PVC or namespace (edit them yourself)",
             Self::Added => {
                 "their creation is undone too (to restore one anyway, name it with --object)"
             }
@@ -67,16 +70,16 @@ impl Cause {
                 "they follow their App or controller, which would overwrite them again (to undo one anyway, name it with --object)"
             }
             Self::Later => {
-                "the journal lacks the result of their change, and has a gap after it (undo a period without untilTime)"
+                "the journal lacks the result of their change, and has a gap after it (undo a period without untilTime or --until)"
             }
-            Self::NotRemoved => "that needs source.recycleBin.removeAdded",
+            Self::NotRemoved => "that needs source.recycleBin.removeAdded (--remove-added)",
             Self::Irremovable => "their deletion could destroy data, or a controller manages them",
             Self::Successor | Self::StandIn => {
                 "they have replaced deleted objects (to get those back, undo both entries together)"
             }
 
             Self::Adopted => "they were changed or created again later",
-            Self::Newer => "they did not exist at sinceTime (choose a later one)",
+            Self::Newer => "they did not exist at sinceTime (choose a later --since)",
             Self::Deleted => {
                 "they were deleted afterwards (the undo of that entry brings them back without this change)"
             }
@@ -84,7 +87,7 @@ impl Cause {
                 "they change too often (name one with --object in an undo of a period, or with --exclude)"
             }
             Self::Unknown => {
-                "they changed too often for their state at sinceTime to be recorded (to skip one, add --exclude)"
+                "they changed too often for their state at the start of the period to be recorded (to skip one, add --exclude)"
             }
         }
     }

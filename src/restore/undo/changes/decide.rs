@@ -10,7 +10,7 @@ use crate::cluster::objects::managers::{created_by_us, is_controlled, last_write
 use crate::cluster::objects::routine::changes::{
     Content, can_overwrite, fingerprint, is_always_routine,
 };
-use crate::cluster::objects::routine::fields::has_value;
+use crate::cluster::objects::routine::fields::{Overwritten, has_value};
 use crate::journal::details::Writer;
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::reversals::Hidden;
@@ -40,7 +40,7 @@ pub struct Decision<'a> {
     pub wanted: Wanted<'a>,
     pub causes: Vec<Cause>,
     /// The fields that have got a third value.
-    pub kept: Vec<String>,
+    pub kept: Vec<Overwritten>,
     pub hidden: Hidden,
     /// Whether it overwrites an object whose creation is not selected.
     pub is_stand_in: bool,

@@ -4,8 +4,9 @@ use serde_json::Value;
 
 use super::cause::Cause;
 use super::facts::Facts;
+use super::neighbours::Workloads;
+use super::reads::Scope;
 use super::state::{self, Workload};
-use super::workloads::{Workloads, may_write};
 use crate::cluster::Result;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -16,7 +17,6 @@ use crate::cluster::objects::third_party::suspensions;
 use crate::hold::operated::{Described, is_among};
 use crate::journal::facts::Version;
 use crate::kinds::Time;
-use crate::restore::undo::fleet::Undo;
 
 /// An earlier object with some later values.
 pub struct Kept {
@@ -40,20 +40,18 @@ pub async fn find(
 
     claims: &[&Version],
 ) -> Result<Adjustment> {
-    let Workloads { undo, archives, .. } = *workloads;
+    let scope = workloads.scope;
     let key = &target.key;
     let live = facts.live.as_ref().map(|it| &it.object);
     let last = match (live, facts.deletions().last()) {
         (Some(live), _) => live.clone(),
-        (None, Some(deleted)) if deleted.revision != target.revision => {
-            archives.load(undo.store, deleted).await?
-        }
+        (None, Some(deleted)) if deleted.revision != target.revision => scope.load(deleted).await?,
         (None, _) => return Ok(Adjustment::default()),
     };
 
     let suspended = if facts.is_reviewed() { vec![] } else { suspensions(key, &last) };
     let declared =
-        workloads.described.iter().flat_map(Described::state).filter(|(object, _)| object == key);
+        scope.described.iter().flat_map(Described::state).filter(|(object, _)| object == key);
     let declared: Vec<String> = declared.flat_map(|(_, fields)| fields).collect();
     let mut its: Vec<&Workload> = vec![];
     if !declared.is_empty() || entries(&last).any(|entry| program(entry).is_some()) {
@@ -66,7 +64,7 @@ pub async fn find(
         return Ok(Adjustment::default());
     }
 
-    let earlier = &archives.load(undo.store, target).await?;
+    let earlier = &scope.load(target).await?;
     let mut object = earlier.clone();
     suspended.iter().for_each(|field| copy_field(&last, &mut object, field));
     let mut cause = (object != *earlier).then_some(Cause::Suspension);
@@ -78,7 +76,7 @@ pub async fn find(
         });
     }
 
-    let is_writable = may_write(undo.ctx, &its, key).await?;
+    let is_writable = scope.reads.may_write(&its, key).await?;
     let state_of = |current: &Value| {
         let state = state::Facts { key, earlier, current, workloads: &its, is_writable };
         let [before, after] = [earlier, current].map(|it| canonical_form(it.clone()));
@@ -94,9 +92,9 @@ pub async fn find(
     let is_only_state = Content::of(&without_state) == Content::of(earlier);
     let mut current = last;
     if let Some(version) =
-        rewind_time(undo, &closest, claims).and_then(|time| facts.version_at(time))
+        rewind_time(scope, &closest, claims).and_then(|time| facts.version_at(time))
     {
-        let rewound = archives.load(undo.store, version).await?;
+        let rewound = scope.load(version).await?;
         if !state_of(&current).is_empty() {
             let theirs =
                 claims.iter().filter(|claim| closest.iter().any(|it| it.has_claim(&claim.key)));
@@ -116,8 +114,8 @@ pub async fn find(
 }
 
 /// Returns the moment to which the undo takes all volumes of these workloads back, if it does.
-fn rewind_time(undo: &Undo<'_>, workloads: &[&Workload], claims: &[&Version]) -> Option<Time> {
-    let volumes = &undo.disks.volumes;
+fn rewind_time(scope: &Scope<'_>, workloads: &[&Workload], claims: &[&Version]) -> Option<Time> {
+    let volumes = scope.volumes;
     let is_theirs = |claim: &ObjectKey| workloads.iter().any(|it| it.has_claim(claim));
     let left = |claim: &Version| {
         volumes.get(claim.volume.as_ref()?).map_or(Some(claim.seen), |it| it.released)

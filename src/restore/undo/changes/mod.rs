@@ -3,49 +3,66 @@
 pub mod cause;
 pub mod decide;
 pub mod facts;
-mod helm;
+pub mod helm;
 mod kept;
 mod needs;
+mod neighbours;
 mod object;
 mod planned;
+pub mod reads;
 pub mod recorded;
 mod reverse;
 pub mod state;
+mod third_value;
 pub mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::object::{Planner, read_live};
+use self::neighbours::Workloads;
+use self::object::Planner;
 pub use self::planned::Planned;
+use self::reads::Scope;
 use self::recorded::Recorded;
-use self::workloads::Workloads;
-use super::decide::Selected;
+use super::decide::{Facts, Selected, select};
 use super::failures;
-use super::fleet::Undo;
 use crate::cluster::Result;
 use crate::cluster::objects::gaps::{Fault, Gap};
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::Routine;
-use crate::journal::archives::Archives;
 use crate::journal::facts::{Origin, Version};
-use crate::kinds::Site;
-use crate::store::Identity;
+
+/// Returns the versions that come back, and the rest of the plan.
+pub async fn plan<'a>(
+    scope: &Scope<'a>,
+    recorded: &'a Recorded,
+    deletions: Facts<'a>,
+) -> Result<(Selected<'a>, Planned)> {
+    let mut selected = select(&deletions);
+    if !scope.request.changes {
+        return Ok((selected, Planned::default()));
+    }
+
+    let mut planned = add_changes(scope, recorded, deletions.versions, &mut selected).await?;
+    if !planned.needed.is_empty() {
+        let wider = select(&Facts { needed: planned.needed.clone(), ..deletions });
+        planned.add_needed(&mut selected, wider);
+    }
+    Ok((selected, planned))
+}
 
 /// Puts the state from before the selected events into `selected`, which has the deleted objects.
-pub async fn plan<'a>(
-    undo: &Undo<'a>,
-    site: &Site,
+async fn add_changes<'a>(
+    scope: &Scope<'a>,
     recorded: &'a Recorded,
-    archives: &Archives,
     deleted: &'a [Version],
     selected: &mut Selected<'a>,
 ) -> Result<Planned> {
     let mut claims = vec![];
-    for claim in selected.restored.iter().filter(|it| it.key.is_pvc() && undo.is_selected(&it.key))
+    for claim in selected.restored.iter().filter(|it| it.key.is_pvc() && scope.is_selected(&it.key))
     {
-        let live = read_live(undo, site, &claim.key).await?;
+        let live = scope.live(&claim.key).await?;
         // A PVC that was created again keeps its new volume if the old one is gone.
-        let has_volume = claim.volume.iter().any(|it| undo.disks.volumes.contains_key(it));
+        let has_volume = claim.volume.iter().any(|it| scope.volumes.contains_key(it));
         let goes_back = live.is_none_or(|it| has_volume && !created_by_us(&it, ""));
         claims.extend(goes_back.then_some(*claim));
     }
@@ -53,30 +70,29 @@ pub async fn plan<'a>(
     for version in deleted.iter().filter(|it| it.origin == Origin::Deletion) {
         deletions.entry(&version.key).or_default().push(version);
     }
-    let described = undo.described_in(site).await?;
     let chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
     let written = recorded.versions.keys().chain(recorded.busy.keys());
     let keys: BTreeSet<_> = written
         .chain(selected.renewed.keys().copied())
         .chain(chosen.keys().copied())
-        .filter(|key| undo.is_selected(key))
+        .filter(|key| scope.is_selected(key))
         .collect();
 
     let events = recorded.versions.values().flatten().chain(deleted);
     let writers = events
-        .filter(|it| undo.source.selects(it) && !undo.source.spares(it))
+        .filter(|it| scope.request.selects(it) && !scope.request.spares(it))
         .map(|it| &it.details.writer)
         .collect();
-    let workloads = Workloads::new(undo, archives, deleted, &described);
+    let workloads = Workloads::new(scope, deleted);
     let mut planner = Planner {
-        site,
+        scope,
         recorded,
         deletions,
         claims,
         workloads,
         chosen,
         planned: Planned::default(),
-        request: undo.source,
+        request: scope.request,
         removed_autoscalers: vec![],
         writers,
     };
@@ -89,29 +105,29 @@ pub async fn plan<'a>(
 
     let Planner { chosen, mut planned, writers, .. } = planner;
     for (release, (period, keys)) in std::mem::take(&mut planned.releases) {
-        match release.rollback(undo.ctx, period).await? {
+        match scope.reads.helm_rollback(&release, period).await? {
             Some(command) => planned.rollbacks.push(command),
             None => planned.deployed.entry("helm".to_owned()).or_default().extend(keys),
         }
     }
-    if undo.include.is_empty() && undo.exclude.is_empty() {
+    if scope.include.is_empty() && scope.exclude.is_empty() {
         planned.takes_back = writers.into_iter().filter_map(|it| it.restore().cloned()).collect();
     }
 
     selected.routine.retain(|(key, class)| *class != Routine::Renewal || !chosen.contains_key(key));
     selected.restored.extend(chosen.into_values());
 
-    let gap = joined_gap(undo, &recorded.gaps);
-    planned.gap = gap.map(|gap| failures::unrecorded_changes(&Identity::of(site), &gap));
+    let gap = joined_gap(scope, &recorded.gaps);
+    planned.gap = gap.map(|gap| failures::unrecorded_changes(scope.site, &gap));
     Ok(planned)
 }
 
 /// Returns one gap for all those that concern the period and the selected kinds.
-fn joined_gap(undo: &Undo<'_>, all: &[Gap]) -> Option<Gap> {
+fn joined_gap(scope: &Scope<'_>, all: &[Gap]) -> Option<Gap> {
     let is_selected = |qualified: &String| {
         let (kind, group) = qualified.split_once('.').unwrap_or((qualified, ""));
-        undo.include.is_empty()
-            || undo.include.iter().any(|it| {
+        scope.include.is_empty()
+            || scope.include.iter().any(|it| {
                 it.selects(
                     group,
                     kind,
@@ -121,9 +137,9 @@ fn joined_gap(undo: &Undo<'_>, all: &[Gap]) -> Option<Gap> {
             })
     };
     let is_relevant = |gap: &&Gap| {
-        undo.source.until_time.is_none_or(|until| gap.from <= until)
+        scope.request.until_time.is_none_or(|until| gap.from <= until)
             && gap.kind.iter().all(is_selected)
-            && !(undo.source.has_entries() && gap.fault == Fault::Unrecorded)
+            && !(scope.request.has_entries() && gap.fault == Fault::Unrecorded)
     };
 
     all.iter().filter(is_relevant).cloned().reduce(|joined, next| Gap {

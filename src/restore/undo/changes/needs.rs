@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::facts::Facts;
-use super::workloads::Workloads;
+use super::neighbours::Workloads;
 use crate::cluster::Result;
 use crate::cluster::objects::disks::volumes::is_created_by;
 use crate::cluster::objects::key::ObjectKey;

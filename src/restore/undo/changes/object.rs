@@ -8,26 +8,24 @@ use super::cause::Cause;
 use super::decide::{Decision, Wanted, bad_period, decide, former_values, overwrite};
 use super::facts::{Bodies, Facts, Live, in_order};
 use super::helm::Period;
+use super::neighbours::Workloads;
 use super::planned::Planned;
+use super::reads::Scope;
 use super::recorded::Recorded;
-use super::workloads::Workloads;
 use super::{kept, needs};
 use crate::cluster::Result;
-use crate::cluster::objects::autoscalers::{Autoscaler, is_autoscaled};
+use crate::cluster::objects::autoscalers::Autoscaler;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers;
 use crate::cluster::objects::managers::{created_by_us, is_controlled};
 use crate::cluster::objects::routine::changes::{Content, fingerprint};
-use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::uses::used_by;
 use crate::journal::details::Writer;
 use crate::journal::facts::{Body, Instance, Origin, Version};
 use crate::journal::timeline::parts::WRITE_SECONDS;
-use crate::kinds::Site;
 use crate::restore::archive::plan::is_named;
 use crate::restore::job::Overwrite;
-use crate::restore::undo::fleet::Undo;
 use crate::restore::undo::request::Request;
 use crate::store::journal;
 
@@ -36,7 +34,7 @@ const MAX_BODIES: usize = 200;
 const MAX_BODY_BYTES: usize = 8 << 20;
 
 pub struct Planner<'u, 'a> {
-    pub site: &'u Site,
+    pub scope: &'u Scope<'u>,
     pub request: &'a Request,
     pub recorded: &'a Recorded,
     pub deletions: BTreeMap<&'a ObjectKey, Vec<&'a Version>>,
@@ -54,10 +52,9 @@ pub struct Planner<'u, 'a> {
 
 impl<'a> Planner<'_, 'a> {
     pub async fn add(&mut self, key: &'a ObjectKey, renewed: Option<&'a Version>) -> Result<()> {
-        let undo = self.workloads.undo;
         let mut facts = self.history(key, renewed);
         let is_only_deleted =
-            facts.events.len() == 1 && facts.deleted.is_some() && undo.source.has_entries();
+            facts.events.len() == 1 && facts.deleted.is_some() && self.request.has_entries();
         if is_only_deleted || facts.selected().next().is_none() && facts.busy_since.is_none() {
             return self.add_needs_of_deleted(&facts).await;
         }
@@ -77,7 +74,7 @@ impl<'a> Planner<'_, 'a> {
             causes.push(Cause::Busy);
         }
         // A namespace comes back only as a whole.
-        if causes.contains(&Cause::Added) && is_in_lost_namespace(undo, self.site, key) {
+        if causes.contains(&Cause::Added) && self.scope.is_in_lost_namespace(key) {
             return Ok(());
         }
         if causes.is_empty() && matches!(wanted, Wanted::Current) {
@@ -92,7 +89,7 @@ impl<'a> Planner<'_, 'a> {
         }
         self.planned.keep_fields(key, kept);
         self.planned.hidden.extend(hidden);
-        let period = bad_period(&facts).filter(|_| undo.source.restart);
+        let period = bad_period(&facts);
         self.planned.follow_up.repaired.extend(period.map(|it| (key.clone(), it)));
 
         match (wanted, &facts.live) {
@@ -118,37 +115,35 @@ impl<'a> Planner<'_, 'a> {
     }
 
     fn history(&self, key: &ObjectKey, renewed: Option<&'a Version>) -> Facts<'a> {
-        let undo = self.workloads.undo;
         let deleted = self.chosen.get(key).copied().or(renewed);
         let deletions = self.deletions.get(key).into_iter().flatten().copied();
         let written = self.recorded.versions.get(key).into_iter().flatten();
         let is_later = |gap: &Gap| {
-            gap.concerns(key) && undo.source.until_time.is_some_and(|until| gap.to > until)
+            gap.concerns(key) && self.request.until_time.is_some_and(|until| gap.to > until)
         };
 
         Facts {
             request: self.request,
-            since: undo.since(self.site),
+            since: self.scope.since,
             events: in_order(deleted.into_iter().chain(deletions).chain(written)),
             hidden: &self.recorded.hidden,
             deleted,
             live: None,
             busy_since: self.recorded.busy.get(key).map(|it| it.seen),
             has_later_gap: self.recorded.gaps.iter().any(is_later),
-            is_named: is_named(undo.include, key),
+            is_named: is_named(self.scope.include, key),
         }
     }
 
     async fn observe(&self, key: &ObjectKey) -> Result<Option<Live>> {
-        let undo = self.workloads.undo;
-        let Some(object) = read_live(undo, self.site, key).await? else { return Ok(None) };
+        let Some(object) = self.scope.live(key).await? else { return Ok(None) };
 
         let content = Content::of(&object);
         let replicas = content
             .replicas
             .filter(|count| !self.removed_autoscalers.iter().any(|it| it.scales(key, *count)));
         Ok(Some(Live {
-            is_autoscaled: is_autoscaled(&undo.ctx.bulk, key, replicas).await?,
+            is_autoscaled: self.scope.reads.is_autoscaled(key, replicas).await?,
             object,
             content,
         }))
@@ -156,11 +151,10 @@ impl<'a> Planner<'_, 'a> {
 
     /// Returns nothing for a history that is too long.
     async fn load(&self, facts: &Facts<'_>) -> Result<Option<Bodies>> {
-        let Workloads { undo, archives, .. } = self.workloads;
         let mut bodies = Bodies::new();
         let mut bytes = 0;
         for at in facts.needed_bodies() {
-            let body = archives.load_event(undo.store, facts.events[at]).await?;
+            let body = self.scope.reads.event(facts.events[at]).await?;
             bytes += body.0.to_string().len();
             if bytes > MAX_BODY_BYTES || bodies.len() == MAX_BODIES {
                 return Ok(None);
@@ -215,8 +209,7 @@ impl<'a> Planner<'_, 'a> {
                 let workloads = self.workloads.beside(&secret.key).await?;
                 if workloads.iter().any(|it| {
                     it.has_claim(&claim.key) && it.has_password(&secret.key, &Value::Null)
-                }) && let Some(live) =
-                    read_live(self.workloads.undo, self.site, &secret.key).await?
+                }) && let Some(live) = self.scope.live(&secret.key).await?
                     && secret.seen <= claim.seen
                     && Instance::of(&live).created >= Some(claim.seen)
                 {
@@ -235,9 +228,7 @@ impl<'a> Planner<'_, 'a> {
         for claim in needs::find(&mut self.workloads, facts, set).await? {
             if claim.is_pvc()
                 && !self.chosen.contains_key(&claim)
-                && read_live(self.workloads.undo, self.site, &claim)
-                    .await?
-                    .is_some_and(|it| !created_by_us(&it, ""))
+                && self.scope.live(&claim).await?.is_some_and(|it| !created_by_us(&it, ""))
             {
                 self.planned.leave(&claim, Cause::NewVolume);
             }
@@ -329,7 +320,7 @@ impl<'a> Planner<'_, 'a> {
         let mut wanted = needs::find(&mut self.workloads, facts, version).await?;
         wanted.retain(|it| !self.chosen.contains_key(it));
 
-        if !wanted.is_empty() && read_live(self.workloads.undo, self.site, key).await?.is_none() {
+        if !wanted.is_empty() && self.scope.live(key).await?.is_none() {
             self.add_missing(wanted.into_iter().collect()).await?;
         }
         Ok(())
@@ -338,9 +329,7 @@ impl<'a> Planner<'_, 'a> {
     async fn add_missing(&mut self, wanted: Vec<ObjectKey>) -> Result<Vec<ObjectKey>> {
         let mut missing = vec![];
         for need in wanted {
-            missing.extend(
-                read_live(self.workloads.undo, self.site, &need).await?.is_none().then_some(need),
-            );
+            missing.extend(self.scope.live(&need).await?.is_none().then_some(need));
         }
         self.planned.needed.extend(missing.clone());
         Ok(missing)
@@ -352,18 +341,4 @@ fn merged(first: &Version, object: Value) -> Option<Version> {
     let version = Version::of(first.key.clone(), &object, first.origin, first.seen, body);
     let uses = used_by(&object).into_iter().collect();
     Some(Version { content: Some(Content::of(&object)), uses, revision: first.revision, ..version })
-}
-
-fn is_in_lost_namespace(undo: &Undo<'_>, site: &Site, key: &ObjectKey) -> bool {
-    key.home().is_some_and(|it| undo.namespaces.lost_by(site).contains_key(it))
-}
-
-/// Returns nothing for an object that is being deleted, or whose kind is unavailable.
-pub async fn read_live(undo: &Undo<'_>, site: &Site, key: &ObjectKey) -> Result<Option<Value>> {
-    let is_lost = key.namespace.is_some() && is_in_lost_namespace(undo, site, key);
-    if is_lost || undo.broken_kinds.contains(&key.qualified_kind()) {
-        return Ok(None);
-    }
-    let live = undo.ctx.read_object(key).await?.map(|(_, live)| live);
-    Ok(live.filter(|it| it["metadata"]["deletionTimestamp"].is_null() && is_undoable(key, it)))
 }

@@ -6,8 +6,10 @@ use serde_json::Value;
 
 use super::cause::Cause;
 use super::helm::{Period, Release};
+use super::third_value::has_bad_part;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::deploying_tool;
+use crate::cluster::objects::routine::fields::Overwritten;
 use crate::journal::facts::Version;
 use crate::journal::reversals::{Hidden, Reversal};
 use crate::kinds::format::listed;
@@ -25,10 +27,12 @@ pub struct Planned {
     pub gap: Option<RestoreFailure>,
     /// The fields that have got a third value, each with its object.
     kept_fields: BTreeSet<String>,
+    /// Those of them that still have a part of the undone value.
+    bad_fields: BTreeSet<(ObjectKey, String)>,
     /// The chosen versions that keep some later values.
-    pub adjusted: BTreeMap<ObjectKey, Version>,
+    pub(super) adjusted: BTreeMap<ObjectKey, Version>,
     /// The missing objects that the chosen versions need.
-    pub needed: BTreeSet<ObjectKey>,
+    pub(super) needed: BTreeSet<ObjectKey>,
     left: BTreeMap<Cause, Vec<ObjectKey>>,
     /// The overwritten objects, by the tool that deploys them.
     pub(super) deployed: BTreeMap<String, Vec<ObjectKey>>,
@@ -57,8 +61,14 @@ impl Planned {
         self.left.entry(cause).or_default().push(key.clone());
     }
 
-    pub(super) fn keep_fields(&mut self, key: &ObjectKey, paths: Vec<String>) {
-        self.kept_fields.extend(paths.iter().map(|path| format!("{} ({path})", key.displayed())));
+    pub(super) fn keep_fields(&mut self, key: &ObjectKey, fields: Vec<Overwritten>) {
+        for field in fields {
+            if has_bad_part(key, &field) {
+                self.bad_fields.insert((key.clone(), field.path));
+            } else {
+                self.kept_fields.insert(format!("{} ({})", key.displayed(), field.path));
+            }
+        }
     }
 
     /// `by_helm` is set if Helm has made the undone writes.
@@ -86,7 +96,7 @@ impl Planned {
     }
 
     /// Adds the needed objects to `selected`. `wider` is a selection that has asked for them.
-    pub fn add_needed<'a>(&mut self, selected: &mut Selected<'a>, wider: Selected<'a>) {
+    pub(super) fn add_needed<'a>(&mut self, selected: &mut Selected<'a>, wider: Selected<'a>) {
         let known: BTreeSet<_> = selected.restored.iter().map(|it| &it.key).collect();
         let mut added = wider.restored;
         added.retain(|it| self.needed.contains(&it.key) && !known.contains(&it.key));
@@ -96,6 +106,11 @@ impl Planned {
         selected.after.retain(|it| !is_added(&it.key));
         self.left.values_mut().for_each(|keys| keys.retain(|key| !is_added(key)));
         selected.restored.extend(added);
+    }
+
+    /// Returns the objects of the undo's archive.
+    pub fn archive<'a>(&'a self, selected: &Selected<'a>) -> Vec<&'a Version> {
+        selected.restored.iter().map(|it| self.adjusted.get(&it.key).unwrap_or(it)).collect()
     }
 
     fn left_for(&self, site: &str, is_remainder: bool) -> impl Iterator<Item = RestoreFailure> {
@@ -111,7 +126,15 @@ impl Planned {
     }
 
     pub fn failures(&self, site: &str) -> Vec<RestoreFailure> {
-        self.left_for(site, true).chain(self.gap.clone()).collect()
+        let bad = self.bad_fields.iter().map(|(key, path)| {
+            let why = format!(
+                "{} still has a part of the undone change in {path}, because later work has changed \
+                 another part of that field; correct it by hand",
+ key.displayed()
+            );
+            failure(site, None, Reason::ChangesNotUndone, why)
+        });
+        self.left_for(site, true).chain(bad).chain(self.gap.clone()).collect()
     }
 
     pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {
@@ -133,8 +156,8 @@ impl Planned {
             Some(failure(site, None, Reason::MayBeAppliedAgain, why))
         });
         let rollbacks = self.rollbacks.iter().map(|command| {
-            let why = format!("helm may apply the change again, until you run `{command}`");
-            failure(site, None, Reason::MayBeAppliedAgain, why)
+            let why = "helm may apply the change again, until you run";
+            failure(site, None, Reason::MayBeAppliedAgain, why).with_command(Some(command))
         });
         let data = self.left_claims.iter().map(|key| {
             let why = format!(

@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::facts::{Bodies, Facts, is_deletion};
 use crate::cluster::objects::managers::{created_by_us, entries, has_written_since};
 use crate::cluster::objects::routine::changes::Content;
-use crate::cluster::objects::routine::fields;
+use crate::cluster::objects::routine::fields::{self, Overwritten};
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::restore::action::decide::is_wrong_stand_in;
 
 pub struct Reversed {
     pub object: Value,
     /// The fields that have got a third value.
-    pub kept: Vec<String>,
+    pub kept: Vec<Overwritten>,
     pub is_stand_in: bool,
 }
 
@@ -74,7 +74,7 @@ pub fn reverse(facts: &Facts<'_>, bodies: &Bodies) -> Option<Reversed> {
     // A field that is back at its first value has no third one.
     if let Some(first) = writes.first().filter(|_| !result.kept.is_empty()) {
         let differing = fields::changed(&first.before, &result.object);
-        result.kept.retain(|path| {
+        result.kept.retain(|Overwritten { path, .. }| {
             differing.iter().any(|it| it.path.starts_with(path) || path.starts_with(&it.path))
         });
     }

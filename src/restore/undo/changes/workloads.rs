@@ -1,6 +1,6 @@
-//! Reads the stateful workloads of a Site, for the namespaces in which an undo needs them.
+//! Reads the workloads of a namespace, and what their Pods may write.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
@@ -12,55 +12,12 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
-use crate::hold::operated::Described;
-use crate::journal::archives::Archives;
-use crate::journal::facts::Version;
-use crate::restore::undo::fleet::Undo;
 
 const KINDS: [(&str, &str, &str); 3] = [
     ("apps/v1", "StatefulSet", "statefulsets"),
     ("apps/v1", "Deployment", "deployments"),
     ("v1", "Pod", "pods"),
 ];
-
-pub struct Workloads<'a> {
-    pub undo: &'a Undo<'a>,
-    pub archives: &'a Archives,
-    pub deleted: &'a [Version],
-    pub described: &'a [Described],
-    by_namespace: HashMap<String, Vec<Workload>>,
-}
-
-impl<'a> Workloads<'a> {
-    pub fn new(
-        undo: &'a Undo<'a>,
-        archives: &'a Archives,
-        deleted: &'a [Version],
-        described: &'a [Described],
-    ) -> Self {
-        Self { undo, archives, deleted, described, by_namespace: HashMap::new() }
-    }
-
-    /// Returns those in the namespace of an object, including the deleted ones.
-    pub async fn beside(&mut self, key: &ObjectKey) -> Result<&[Workload]> {
-        let Some(namespace) = &key.namespace else { return Ok(&[]) };
-        if !self.by_namespace.contains_key(namespace) {
-            let all = self.read(namespace).await?;
-            self.by_namespace.insert(namespace.clone(), all);
-        }
-        Ok(&self.by_namespace[namespace])
-    }
-
-    async fn read(&self, namespace: &String) -> Result<Vec<Workload>> {
-        let mut all = list(self.undo.ctx, namespace).await?;
-        for deleted in self.deleted {
-            if deleted.key.group == "apps" && deleted.key.namespace.as_ref() == Some(namespace) {
-                all.extend(Workload::of(&self.archives.load(self.undo.store, deleted).await?));
-            }
-        }
-        Ok(all)
-    }
-}
 
 pub async fn list(ctx: &Context, namespace: &str) -> Result<Vec<Workload>> {
     let namespaces = BTreeSet::from([namespace.to_owned()]);

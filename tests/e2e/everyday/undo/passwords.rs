@@ -89,6 +89,6 @@ async fn only_pods_with_a_bad_value_or_template_are_replaced() {
     office.kubectl("delete pod db-0 -n acme");
     office.kubectl("wait --for=create pod/db-0 -n acme");
     let holder = pod();
-    office.run("oncall", "restore site site-1 --object=secret/db --revert --restart", 0, &[]);
+    office.run("oncall", "restore site site-1 --object=secret/db --revert", 0, &[]);
     assert_ne!(pod(), holder);
 }

@@ -38,7 +38,6 @@ async fn fields_keep_their_managers_and_outdated_pods_are_restarted() {
         };
         office.admin.wait_until("pods -l app=web -n acme", "one Pod", is_one)["items"][0]["metadata"]["uid"].take()
     };
-    let advice = "`kubectl rollout restart deployment/web -n acme`";
     apply("good");
     only_pod();
     office.admin.set_up(
@@ -50,19 +49,19 @@ async fn fields_keep_their_managers_and_outdated_pods_are_restarted() {
     apply("bad");
     office.kubectl("delete pods -l app=web -n acme");
     let first = only_pod();
-    office.run("oncall", "restore site site-1 --object=configmap/settings --revert", 0, &[advice]);
+    let revert = "restore site site-1 --object=configmap/settings --revert";
+    office.run("oncall", revert, 0, &["was restarted"]);
+    let reverted = only_pod();
+    assert_ne!(reverted, first);
     assert_eq!(office.admin.get("configmap settings -n acme")["data"]["mode"], "good");
     apply("fixed");
 
     let undo = undo_from_now() + " --yes";
     office.kubectl("delete serviceaccount web -n acme");
-    office.run("oncall", &undo, 0, &["ServiceAccount/acme/web", advice]);
-    assert_eq!(only_pod(), first);
-
-    office.run("oncall", &format!("{undo} --restart"), 0, &["was restarted"]);
+    office.run("oncall", &undo, 0, &["ServiceAccount/acme/web", "was restarted"]);
     let second = only_pod();
-    assert_ne!(second, first);
-    office.run("oncall", &format!("{undo} --restart"), 0, &[]);
+    assert_ne!(second, reverted);
+    office.run("oncall", &undo, 0, &[]);
     apply("next");
     assert_eq!(only_pod(), second);
 }

@@ -56,8 +56,7 @@ async fn one_undo_brings_back_the_password_that_an_upgrade_has_replaced() {
         0,
         &["helm changed data.password"],
     );
-    let result =
-        stage.restorer.expect_line(&format!("{undo} --yes --restart"), 0, &["helm may apply"]);
+    let result = stage.restorer.expect_line(&format!("{undo} --yes"), 0, &["helm may apply"]);
     eprintln!("{plan}{result}");
     database.wait_for_writes();
 

@@ -57,7 +57,7 @@ async fn a_reinstalled_release_gets_its_rows_and_its_password_back() {
     tenant.wait_until_healthy();
     assert_ne!(password(), first);
 
-    let undo = format!("{undo} --yes --revert --restart");
+    let undo = format!("{undo} --yes --revert");
     let output = tenant.reprieve(&undo, 0, &["Deployment/acme/client was restarted", "not merged"]);
     assert!(!output.contains("helm rollback"), "that would bring the new password back");
     let files = tenant.get("deployment files");

@@ -35,7 +35,7 @@ async fn a_prune_is_undone_before_or_after_the_commit_is_reverted() {
     tenant.deploy();
     tenant.wait_until_healthy();
     let expected = ["kustomize-controller has reversed", "flux suspend", "not merged"];
-    tenant.reprieve(&format!("{undo} --yes --revert --restart"), 0, &expected);
+    tenant.reprieve(&format!("{undo} --yes --revert"), 0, &expected);
     tenant.expect_recovered();
 
     stage.request("leave", &["acme"]);

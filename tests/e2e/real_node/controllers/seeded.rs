@@ -68,7 +68,7 @@ async fn random_work_and_accidents_lose_no_row() {
         eprintln!("{accident:?}, undone after {delay:?}");
         cause(&tenant, accident);
         std::thread::sleep(delay);
-        tenant.reprieve(&format!("{undo} --yes --revert --restart"), 0, &[]);
+        tenant.reprieve(&format!("{undo} --yes --revert"), 0, &[]);
         tenant.expect_recovered();
     }
 }

@@ -202,7 +202,7 @@ async fn no_workload_stops_for_a_dead_disk_and_no_doubt_replaces_a_healthy_one()
 })).expect_ok();
     stage.admin.kubectl("delete configmap settings -n acme").expect_ok();
     for _ in 0..2 {
-        stage.restorer.expect_planned(
+        stage.restorer.expect_line(
             "restore site site-acme --yes",
             3,
             &["Volume not found", "reprieve rollback"],

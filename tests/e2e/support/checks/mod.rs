@@ -26,7 +26,7 @@ pub mod keys;
 pub mod logs;
 mod objects;
 mod operator;
-mod plans;
+pub mod plans;
 mod restores;
 mod sites;
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! Holds the dry run of a recovery against the audit log of the run that follows it.
+//! Holds the dry run of a recovery against the audit log of the run that follows it, in both directions.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use reprieve::kinds::names::OPERATOR_USER;
 use reprieve::sandbox::audit::{AuditLog, AuditRecord};
@@ -7,89 +10,145 @@ use serde_json::Value;
 use super::{Cluster, elements, text};
 use crate::plugin::PluginUser;
 
-/// The reasons of the failures that only a run can find.
-const UNFORESEEABLE: [&str; 6] = [
+/// The reasons of the failures that only a run can find. A plan warns of `ExternalData`.
+const UNFORESEEABLE: [&str; 7] = [
     "CancelledByUser",
+    "ExternalData",
     "FilesLost",
     "HookFailed",
-    "VerifyFailed",
+    "TenantDown",
     "VolumeUnconfirmed",
     "WaitingForReady",
 ];
+/// A plan escapes control characters, and cuts a name after this many bytes.
+const NAME_BYTES: usize = 100;
 
-impl PluginUser {
-    /// Like [`Self::expect_line`]. If the line is an undo or a restore, its plan must have every object
-    /// that it writes, and both must end alike.
-    #[track_caller]
-    pub fn expect_planned(&self, line: &str, code: i32, fragments: &[&str]) -> String {
-        let mut args = Vec::from_iter(line.split(' '));
-        let writes = match args[..] {
-            ["undo", ..] | ["restore", "all", ..] => args.contains(&"--yes"),
-            ["restore", ..] => !args.contains(&"--dry-run"),
+/// A recovery that has been planned, and is about to run.
+pub struct Planned {
+    cluster: Cluster,
+    plan: Value,
+    has_passed: bool,
+    log: AuditLog,
+    /// The requests during the dry run.
+    earlier: Vec<AuditRecord>,
+}
+
+#[derive(Debug)]
+struct Row {
+    outcome: String,
+    kind: String,
+    namespace: String,
+    name: String,
+}
+
+impl Planned {
+    /// Returns nothing unless the command is a recovery that writes, and waits for its result.
+    pub fn before(user: &PluginUser, args: &[&str], code: i32) -> Option<Self> {
+        let has = |flag| args.contains(&flag);
+        let writes = match args {
+            ["undo" | "rollback", ..] | ["restore", "all", ..] | ["bin", "restore", ..] => {
+                has("--yes")
+            }
+            ["restore", ..] => !has("--dry-run"),
             _ => false,
         };
-        let waits = !args.iter().any(|it| *it == "--no-wait" || it.starts_with("-o"));
-        if !writes || !waits || ![0, 3].contains(&code) {
-            return self.expect_line(line, code, fragments);
+        if !writes || has("--no-wait") || has("--help") || ![0, 3].contains(&code) {
+            return None;
         }
 
-        args.retain(|it| *it != "--yes");
-        let (plan, has_passed) = self.plan(&args);
-        let cluster = Cluster::at(&self.0).expect("a path inside a sandbox");
-        let mut log =
-            AuditLog::open_at_end(&cluster.dir.join("audit/audit.log")).expect("the audit log");
-
-        let output = self.expect_line(line, code, fragments);
-
-        let mut unplanned = log.read().expect("the audit log");
-        unplanned.retain(|it| writes_for_tenant(it) && !is_planned(&plan, it));
-        let unplanned = Vec::from_iter(
-            unplanned.iter().map(|it| format!("{} {} {}", it.verb, it.uri, it.name)),
-        );
-        assert!(unplanned.is_empty(), "{line}: the plan lacks {unplanned:#?}\n{plan}\n{output}");
-
-        let restores = cluster.own("Restore").expect("the Restores");
-        let is_its = |it: &&Value| {
-            output.contains(&format!("restore/{} created", text(&it["metadata"]["name"])))
-        };
-        let failures =
-            elements(&restores.iter().find(is_its).expect(&output)["status"]["failures"]);
-        let end_alike = match has_passed {
-            true => failures.iter().all(|it| UNFORESEEABLE.contains(&text(&it["reason"]))),
-            false => code != 0,
-        };
-        assert!(end_alike, "{line}: the plan and the run end differently\n{plan}\n{output}");
-        output
+        let cluster = Cluster::at(&user.0)?;
+        let mut log = AuditLog::open_at_end(&cluster.dir.join("audit/audit.log")).ok()?;
+        let (plan, has_passed) = dry_run(user, args)?;
+        let earlier = log.read().expect("the audit log");
+        Some(Self { cluster, plan, has_passed, log, earlier })
     }
 
-    /// A dry run fails where a run would wait, so it is repeated for a while.
-    fn plan(&self, args: &[&str]) -> (Value, bool) {
-        let is_wait = |it: &Value| {
-            ["waiting for", "a restore would wait"]
-                .iter()
-                .any(|start| text(&it["message"]).starts_with(start))
+    /// Returns the plan and the status of the Restore.
+    #[track_caller]
+    pub fn check(mut self, code: i32, output: &str) -> [Value; 2] {
+        let plan = &self.plan;
+        let rows = rows(plan);
+        let mut writes = self.log.read().expect("the audit log");
+        writes.retain(|it| it.is_write() && !it.dry_run);
+
+        let unplanned = writes
+            .iter()
+            .filter(|write| is_for_tenant(write) && !rows.iter().any(|row| row.covers(write)));
+        let unplanned =
+            BTreeSet::from_iter(unplanned.map(|it| (&it.resource, &it.namespace, &it.name)));
+        let omitted = plan["undo"]["omitted"].as_u64().unwrap_or(0);
+        assert!(
+            unplanned.len() as u64 <= omitted,
+            "the plan lacks {unplanned:#?}\n{plan}\n{output}"
+        );
+
+        // A controller may be quicker to create an object, or to replace a Pod.
+        let is_done = |row: &&Row| {
+            let by_anybody = row.outcome == "Create";
+            let mut all =
+                self.earlier.iter().filter(|it| by_anybody && it.is_carried_out()).chain(&writes);
+            row.kind == "Pod" && !by_anybody
+                || all.any(|it| row.is_about(it) && (by_anybody || it.user.name == OPERATOR_USER))
         };
-        let started = std::time::Instant::now();
-        loop {
-            let output = self.output(&[args, &["--dry-run", "-ojson"]].concat());
-            let plan: Value = serde_json::from_slice(&output.stdout)
-                .unwrap_or_else(|_| panic!("{args:?}: no plan: {output:?}"));
-            if !elements(&plan["failures"]).iter().any(is_wait)
-                || started.elapsed() > 4 * super::GRACE
-            {
-                return (plan, output.status.success());
+        let undone = Vec::from_iter(rows.iter().filter(|row| !is_done(row)));
+        assert!(code != 0 || undone.is_empty(), "nothing has written {undone:#?}\n{output}");
+
+        let restores = self.cluster.own("Restore").expect("the Restores");
+        let is_its = |it: &&Value| {
+            let name = text(&it["metadata"]["name"]);
+            ["created", "confirmed"]
+                .iter()
+                .any(|word| output.contains(&format!("restore/{name} {word}")))
+        };
+        let status =
+            restores.iter().find(is_its).map(|it| it["status"].clone()).unwrap_or_default();
+        let is_unforeseeable = |it: &Value| UNFORESEEABLE.contains(&text(&it["reason"]));
+        let end_alike = match self.has_passed {
+            // A rollback that cannot start its workloads reverts itself.
+            true => {
+                status["rollback"].is_object()
+                    || elements(&status["failures"]).iter().all(is_unforeseeable)
             }
-            std::thread::sleep(std::time::Duration::from_secs(2));
+            false => code != 0,
+        };
+        assert!(end_alike, "the plan and the run end differently\n{plan}\n{status}\n{output}");
+        [self.plan, status]
+    }
+}
+
+/// A dry run fails where a run would wait, so it is repeated for a while. Returns nothing if the plugin refuses
+/// the command itself.
+fn dry_run(user: &PluginUser, args: &[&str]) -> Option<(Value, bool)> {
+    let mut line = vec![];
+    for (at, arg) in args.iter().enumerate() {
+        let is_format = arg.starts_with("-o") || at > 0 && args[at - 1] == "-o";
+        line.extend((*arg != "--yes" && !is_format).then_some(*arg));
+    }
+    line.extend(["--dry-run", "-ojson"]);
+
+    let is_wait = |it: &Value| {
+        let starts = ["waiting for", "a restore would wait"];
+        starts.iter().any(|start| text(&it["message"]).starts_with(start))
+    };
+    let started = Instant::now();
+    loop {
+        let output = user.output(&line);
+        let mut plan: Value = serde_json::from_slice(&output.stdout).ok()?;
+        if plan["kind"] == "Restore" {
+            plan = plan["status"].take();
         }
+        if !elements(&plan["failures"]).iter().any(is_wait) || started.elapsed() > 4 * super::GRACE
+        {
+            return Some((plan, output.status.success()));
+        }
+        std::thread::sleep(Duration::from_secs(2));
     }
 }
 
 /// An App's controller and the operator's own objects are no part of a recovery.
-fn writes_for_tenant(write: &AuditRecord) -> bool {
+fn is_for_tenant(write: &AuditRecord) -> bool {
     write.user.name == OPERATOR_USER
-        && write.is_write()
         && write.is_carried_out()
-        && !write.dry_run
         && !["", "reprieve-system"].contains(&write.namespace.as_str())
         && !["events", "namespaces"].contains(&write.resource.as_str())
         && !["reprieve-", "hook-"].iter().any(|it| write.name.starts_with(it))
@@ -97,54 +156,53 @@ fn writes_for_tenant(write: &AuditRecord) -> bool {
         && write.subresource != "status"
 }
 
-fn is_planned(plan: &Value, write: &AuditRecord) -> bool {
-    // A very large undo only counts some of its objects.
-    if plan["undo"]["omitted"].as_u64() > Some(0) {
-        return true;
-    }
-
-    let is_its_kind = |kind: &str| {
-        let kind = kind.split('.').next().unwrap_or_default().to_lowercase();
-        write.resource.starts_with(kind.trim_end_matches('y'))
+/// Returns the planned writes in namespaces.
+fn rows(plan: &Value) -> Vec<Row> {
+    let row = |outcome: &str, object: &str| {
+        let (kind, path) = object.split_once('/')?;
+        let (namespace, name) = path.split_once('/')?;
+        let [outcome, kind, namespace, name] = [outcome, kind, namespace, name].map(str::to_owned);
+        Some(Row { outcome, kind, namespace, name })
     };
-    let path = format!("/{}/{}", write.namespace, write.name);
-    // A plan escapes control characters, and cuts long names.
-    let cut = path.char_indices().find(|(at, it)| it.is_control() || *at > 100);
-    let is_it = |object: &str| match cut {
-        Some((end, _)) => {
-            object.split_once(&path[..end]).is_some_and(|(kind, _)| is_its_kind(kind))
+
+    let mut all = vec![];
+    for group in elements(&plan["undo"]["groups"]) {
+        let [outcome, kind, name] = ["outcome", "kind", "name"].map(|it| text(&group[it]));
+        if ["Create", "Revert", "Remove", "Restart"].contains(&outcome) {
+            let namespaces = elements(&group["namespaces"]).iter().map(text);
+            all.extend(namespaces.filter_map(|it| row(outcome, &format!("{kind}/{it}/{name}"))));
         }
-        None => object.strip_suffix(&path).is_some_and(is_its_kind),
-    };
-    let is_write = |it: &&Value| {
-        ["Create", "Revert", "Remove", "Restart", "Run"].contains(&text(&it["outcome"]))
-    };
-
-    let mut rows = vec![];
-    for it in elements(&plan["report"]["objects"]).iter().filter(is_write) {
-        rows.push((text(&it["object"]).to_owned(), text(&it["message"])));
-    }
-    let listed =
-        rows.iter().filter(|(object, _)| object.split('/').next().is_some_and(is_its_kind)).count();
-    for it in elements(&plan["undo"]["groups"]).iter().filter(is_write) {
-        let name = |namespace| [&it["kind"], namespace, &it["name"]].map(text).join("/");
-        rows.extend(elements(&it["namespaces"]).iter().map(|of| (name(of), text(&it["message"]))));
     }
 
-    // The plan of a restore only counts the rest of a large kind.
-    let counts = elements(&plan["report"]["counts"]).iter().filter(is_write);
-    let counted: u64 = counts
-        .filter(|it| is_its_kind(text(&it["kind"])))
-        .filter_map(|it| it["count"].as_u64())
-        .sum();
-    let is_cut = plan["undo"].is_null() && counted > listed as u64;
+    let rollback = &plan["rollback"];
+    let claims = elements(&rollback["volumes"]).iter().map(|it| text(&it["claim"]));
+    all.extend(claims.filter_map(|it| row("Revert", &format!("PersistentVolumeClaim/{it}"))));
+    all.extend(elements(&rollback["workloads"]).iter().filter_map(|it| row("Restart", text(it))));
+    let state = elements(&rollback["state"]["objects"]).iter();
+    all.extend(state.filter_map(|it| row("Create", text(&it["object"]))));
+    all
+}
 
-    // The note of a swap names its workloads and their state.
-    let workload = path.rsplit_once('-').filter(|_| write.resource == "pods").map(|it| it.0);
-    is_cut
-        || rows.iter().any(|(object, note)| {
-            is_it(object)
-                || note.split([' ', ';']).any(is_it)
-                || workload.is_some_and(|it| note.contains(&format!("{it} is restarted")))
-        })
+impl Row {
+    fn is_about(&self, write: &AuditRecord) -> bool {
+        let kind = self.kind.split('.').next().unwrap_or_default().to_lowercase();
+        let cut = write.name.char_indices().find(|(at, it)| it.is_control() || *at > NAME_BYTES);
+        let has_name = match cut {
+            Some((end, _)) => self.name.starts_with(&write.name[..end]),
+            None => self.name == write.name,
+        };
+        has_name
+            && self.namespace == write.namespace
+            && write.resource.starts_with(kind.trim_end_matches('y'))
+    }
+
+    /// A workload that is written may lose its outdated Pods.
+    fn covers(&self, write: &AuditRecord) -> bool {
+        let is_its_pod = write.resource == "pods"
+            && write.is_delete()
+            && self.namespace == write.namespace
+            && self.outcome != "Create"
+            && write.name.starts_with(&format!("{}-", self.name));
+        is_its_pod || self.is_about(write)
+    }
 }

@@ -106,7 +106,7 @@ impl<'a> Tenant<'a> {
     /// Runs the plugin with the role `reprieve-restorer`.
     #[track_caller]
     pub fn reprieve(&self, line: &str, code: i32, fragments: &[&str]) -> String {
-        let output = self.stage.restorer.expect_planned(line, code, fragments);
+        let output = self.stage.restorer.expect_line(line, code, fragments);
         eprintln!("$ kubectl reprieve {line}\n{output}");
         output
     }

@@ -85,7 +85,7 @@ impl<P: Program> Tenant<'_, P> {
             self.list("pods").iter().any(|it| condition(it, "Ready").starts_with("True")),
             "verified too early"
         );
-        self.reprieve(&format!("{period} --changes --restart"), 0, &[]);
+        self.reprieve(&format!("{period} --changes"), 0, &[]);
         self.expect_serving("scaled to zero", &self.acknowledged());
     }
 

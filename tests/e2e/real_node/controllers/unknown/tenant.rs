@@ -80,7 +80,7 @@ impl<'a, P: Program> Tenant<'a, P> {
     /// Runs the plugin with the role `reprieve-restorer`.
     #[track_caller]
     pub fn reprieve(&self, line: &str, code: i32, fragments: &[&str]) -> String {
-        let output = self.stage.restorer.expect_planned(line, code, fragments);
+        let output = self.stage.restorer.expect_line(line, code, fragments);
         eprintln!("$ kubectl reprieve {line}\n{output}");
         output
     }

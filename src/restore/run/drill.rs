@@ -8,11 +8,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;
 
-use super::attempt::{AttemptProgress, Interrupted, Preparation, Prepared};
-use super::context::RestoreContext;
-use super::readiness::finish_two_phase;
-use super::stage::SiteStage;
-use super::{create, verify};
+use super::execute::Executor;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{create_if_absent, describe};
 use crate::kinds::{DataSource, Reason, Restore, SiteDrill, VerifiedSite};
@@ -21,7 +17,12 @@ use crate::restore::archive::{Plan, isolation, notice};
 use crate::restore::job::{DrillHooks, Job};
 use crate::restore::objects::outcome::is_transient;
 use crate::restore::objects::{ObjectWriter, owners};
-use crate::restore::site::attempt::Stage;
+use crate::restore::site::attempt::{AttemptProgress, Interrupted, Preparation, Prepared, Stage};
+use crate::restore::site::context::RestoreContext;
+use crate::restore::site::namespaces::NamespaceStates;
+use crate::restore::site::readiness::finish_two_phase;
+use crate::restore::site::stage::SiteStage;
+use crate::restore::site::verify;
 
 /// Removes the Site from the plan, because a drill never creates it.
 fn without_site(plan: &mut Plan) {
@@ -98,8 +99,9 @@ impl RestoreContext {
         owners::resolve_external(&writer, plan).await?;
         if matches!(progress.stage, Stage::Writing) {
             self.stages.set(&job.name, SiteStage::Creating);
-            let seen = verify::find_existing(&writer, plan).await?;
-            let created = create::create(self, &writer, job, plan, Some(&seen), done, false).await;
+            let executor = Executor { context: self, writer: &writer, job, site: None, done };
+            let states = NamespaceStates::new();
+            let created = Box::pin(executor.plan_and_execute(plan, Some(&states), progress)).await;
             // Also after a failure, because a user may keep the namespaces and start Pods in them.
             self.isolate(plan).await?;
             progress.stage = Stage::Verifying(Box::new(created?));

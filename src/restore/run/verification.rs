@@ -2,17 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use super::actions::Planner;
-use super::{readiness, recreated};
 use crate::kinds::{Reason, Site, VerifiedSite};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
+use crate::restore::plan::live::Live;
+use crate::restore::plan::reads::Observed;
 use crate::restore::site::attempt::{Attempt, AttemptProgress, Interrupted, Stage};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::namespaces::is_in_service;
 use crate::restore::site::stage::SiteStage;
 use crate::restore::site::verify::find_existing;
+use crate::restore::site::{readiness, recreated};
 
 /// How long volumes may take to mount before the restore looks for the cause.
 const MOUNT_DELAY: Duration = Duration::from_secs(20);
@@ -58,12 +59,13 @@ impl RestoreContext {
             return attempt;
         }
 
-        let seen = find_existing(writer, plan).await?;
-        let planner = Planner::new(self, writer, job, plan, &seen, &progress.swaps);
-        let remainder = Box::pin(planner.remainder(created, &progress.overwritten)).await?;
+        let created = created.clone();
+        let observed = Observed { seen: find_existing(writer, plan).await?, ..Observed::default() };
+        let reads = Live::new(self, writer, job, plan, Some(live));
+        let remainder = Box::pin(reads.planner(&observed, progress).remainder(&created)).await?;
         progress.wait_expired |= !remainder.is_empty();
         let count = remainder.len() as i64;
-        created.refused.splice(..0, remainder);
+        progress.stage.created_mut().refused.splice(..0, remainder);
         attempt.map(|it| VerifiedSite { left_out: it.left_out + count, ..it })
     }
 

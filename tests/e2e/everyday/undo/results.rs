@@ -1,0 +1,114 @@
+//! The word "verified", the condition `Succeeded` and the exit code agree, and mean that nothing is left to do.
+
+use serde_json::Value;
+
+use super::undo_from_now;
+use crate::everyday::Office;
+use crate::plugin::PluginUser;
+use crate::restore::new_cluster::back_up;
+use crate::support::user::expect_condition;
+
+const TOPICS: &str = "
+{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: kafkatopics.kafka.strimzi.io},
+ spec: {group: kafka.strimzi.io, scope: Namespaced, names: {kind: KafkaTopic, plural: kafkatopics},
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_stays_down_fails_every_recovery_but_that_of_named_objects() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    office.set("first", "saved");
+    office.set("second", "saved");
+    back_up(&office.admin, "good", "acme");
+
+    let first = office.entry_for(|| office.set("first", "bad"));
+    let outage =
+        office.entry_for(|| office.kubectl("delete deployment/shop configmap/second -n acme"));
+    office.kubectl("wait --for=condition=Serving=False site/acme");
+
+    let output = office.run("oncall", &format!("undo {first} --yes"), 3, &["FAILED", &outage]);
+    assert!(
+        office.value("first") == "saved" && output.contains("0 of 1 Site verified"),
+        "{output}"
+    );
+
+    let output =
+        PluginUser(office.kubeconfig("oncall")).output(&["undo", &first, "--yes", "-ojson"]);
+    let restore: Value = serde_json::from_slice(&output.stdout).expect("a Restore");
+    expect_condition(&restore, "Succeeded", &["False", "still down"]);
+    assert_eq!(output.status.code(), Some(3));
+
+    office.run("oncall", "restore site site-1 --object=configmap/second", 0, &["down", "verified"]);
+    office.undo(&outage, 0, &["serving", "verified"]);
+    office.run("oncall", &format!("undo {first} --yes"), 0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_bad_line_an_empty_topic_and_a_workload_without_a_backup_are_no_success() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    let write = |manager, file| office.configure("acme", manager, "shop.ini", file);
+    write("helm", "database=production\ntheme=blue");
+    let id = office.entry_for(|| write("script", "database=staging\ntheme=blue"));
+    office.entry_for(|| write("kubectl-edit", "database=staging\ntheme=green"));
+    let undo = format!("undo {id} --yes");
+    office.run("oncall", &undo, 3, &["still has a part of the undone change in data.shop.ini"]);
+    write("kubectl-edit", "database=production\ntheme=green");
+    office.run("oncall", &undo, 0, &[]);
+
+    office.admin.set_up(TOPICS);
+    office.kubectl("wait --for=condition=Established crd/kafkatopics.kafka.strimzi.io");
+    office.deploy(
+        "acme",
+        "helm",
+        "{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: orders}}",
+    );
+    office.wait_for_journal("KafkaTopic.kafka.strimzi.io");
+    for (flag, code) in [("", 3), (" --accept-data-loss", 0)] {
+        let undo = undo_from_now();
+        office.kubectl("delete kafkatopic orders -n acme");
+        let output = office.run("oncall", &format!("{undo} --yes{flag}"), code, &[]);
+        assert_eq!(output.contains("without its content"), code == 3, "{output}");
+        assert!(office.has("kafkatopic orders -n acme"));
+    }
+
+    back_up(&office.admin, "good", "acme");
+    office.entry_for(|| office.kubectl("create deployment billing -n acme --image=billing"));
+    office.entry_for(|| office.kubectl("delete deployment/billing configmap/shop -n acme"));
+    office.run("oncall", "restore site site-1", 3, &["billing"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn the_time_under_a_policy_without_a_bin_stays_a_gap() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    office.admin.set_up(
+        "{apiVersion: reprieve.dev/v1alpha1, kind: DeletionPolicy, metadata: {name: plain}, spec: {environment: Development, recycleBin: {keepSeconds: 0}}}",
+    );
+    let move_to = |policy: &str| {
+        let patch = serde_json::json!({"spec": {"policyRef": {"name": policy}}});
+        office.kubectl(&format!("patch site acme --type=merge -p {patch}"));
+        office.admin.wait_until("site acme", policy, |it| {
+            it["status"]["policies"]
+                .as_array()
+                .and_then(|all| all.last())
+                .is_some_and(|it| it["name"] == policy)
+        });
+    };
+
+    move_to("plain");
+    office.set("unsaved", "lost");
+    let undo = undo_from_now();
+    office.kubectl("delete configmap unsaved -n acme");
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    move_to("default");
+
+    office.run(
+        "oncall",
+        &format!("{undo} --changes --site=acme --yes"),
+        3,
+        &["DeletionPolicy plain"],
+    );
+    let later = undo_from_now();
+    office.kubectl("delete secret db -n acme");
+    office.run("oncall", &format!("{later} --changes --site=acme --yes"), 0, &[]);
+}
