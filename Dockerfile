@@ -1,6 +1,6 @@
 # Builds the operator's image with Docker. `cargo image` builds an equivalent image without Docker,
 # and attaches an SBOM.
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 RUN cargo install --locked cargo-auditable
 WORKDIR /source
 COPY Cargo.toml Cargo.lock LICENSE ./
@@ -15,7 +15,7 @@ RUN RUSTFLAGS=-Ctarget-feature=+crt-static CARGO_PROFILE_RELEASE_STRIP=symbols \
     && ln /image/reprieve /image/kubectl-reprieve \
     && install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt
 
-FROM golang:1.26-bookworm AS restic
+FROM golang:1.27-bookworm AS restic
 WORKDIR /source
 COPY tools/restic .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /image/restic tool \

@@ -2,7 +2,7 @@
 // `cargo sandbox` builds them once into the user's cache folder (src/sandbox/binaries).
 module reprieve.dev/tools
 
-go 1.26.0
+go 1.27.0
 
 godebug default=go1.26
 

@@ -71,7 +71,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # The newest patch, because the image's restic needs the fixes of Go's library.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - name: Package the image, chart, plugin and SBOMs

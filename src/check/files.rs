@@ -72,8 +72,8 @@ mod tests {
         let volume = tempfile::tempdir().unwrap();
         let run = |task| main(&Args { volume: volume.path().to_owned(), seed: 7, task });
         assert!(run(Task::Compare).unwrap_err().to_string().contains("cannot read"));
-        run(Task::Write).unwrap();
-        run(Task::Compare).unwrap();
+        assert_eq!(run(Task::Write).unwrap(), ExitCode::SUCCESS);
+        assert_eq!(run(Task::Compare).unwrap(), ExitCode::SUCCESS);
 
         let file = volume.path().join("reprieve-check-7/100001-bytes");
         let mut content = fs::read(&file).unwrap();

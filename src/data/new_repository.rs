@@ -58,8 +58,7 @@ struct Key([u8; 64]);
 impl Key {
     fn derive(password: &str, salt: &[u8]) -> Result<Self, Unspecified> {
         let mut key = [0; 64];
-        let params =
-            scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, 1, key.len()).map_err(|_| Unspecified)?;
+        let params = scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, 1).map_err(|_| Unspecified)?;
         scrypt::scrypt(password.as_bytes(), salt, &params, &mut key).map_err(|_| Unspecified)?;
         Ok(Self(key))
     }

@@ -129,8 +129,13 @@ pub fn text_of(bytes: &[u8]) -> String {
         [0xfe, 0xff, ..] | [0, _, ..] => u16::from_be_bytes,
         _ => return String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned(),
     };
-    let numbers: Vec<u16> = bytes.chunks_exact(2).map(|pair| number([pair[0], pair[1]])).collect();
+    let numbers: Vec<u16> = bytes.as_chunks().0.iter().copied().map(number).collect();
     String::from_utf16_lossy(&numbers).trim_start_matches('\u{feff}').to_owned()
+}
+
+/// Completes a text that ends with a request, such as "to undo that, run".
+pub fn with_command(text: &str, command: Option<&str>) -> String {
+    command.map_or_else(|| text.to_owned(), |it| format!("{text} `{it}`"))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ struct Machine {
 const GO: &str = r#"#!/bin/sh
 echo "$1" >> "$HOME/calls"
 [ "$GOTOOLCHAIN" = local ] || exit 9
-if [ "$1" = version ]; then echo "go version go${VERSION:-1.26.3} linux/amd64"; exit; fi
+if [ "$1" = version ]; then echo "go version go${VERSION:-1.27.3} linux/amd64"; exit; fi
 grep -q "^module reprieve.dev/tools" go.mod && [ -f go.sum ] || exit 8
 if [ "$1" = list ]; then
 LIST
@@ -201,7 +201,7 @@ fn rejects_an_old_go_version() {
     let machine = Machine::new("", "");
     let output = machine.up("one").env("VERSION", "1.19.8").output().expect("reprieve runs");
     let text = failure_output(&output);
-    assert!(text.contains("1.26") && text.contains("1.19"), "{text}");
+    assert!(text.contains("1.27") && text.contains("1.19"), "{text}");
     assert_eq!(machine.builds(), 0);
 }
 

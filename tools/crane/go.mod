@@ -2,7 +2,7 @@
 // checksum.
 module reprieve.dev/tools/crane
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/google/go-containerregistry/cmd/crane
 

@@ -1,7 +1,7 @@
 // The CSI driver of the real node, and the upstream sidecars that run beside it.
 module reprieve.dev/tools/csi
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/container-storage-interface/spec v1.13.0

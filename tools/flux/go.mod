@@ -2,7 +2,7 @@
 // A module of its own, so that a change here does not build the control plane anew.
 module reprieve.dev/tools/flux
 
-go 1.26.0
+go 1.27.0
 
 tool reprieve.dev/tools/flux
 

@@ -2,7 +2,7 @@
 // checksum.
 module reprieve.dev/tools/krew
 
-go 1.26.0
+go 1.27.0
 
 tool sigs.k8s.io/krew/cmd/krew
 

@@ -2,7 +2,7 @@
 // Shared dependencies have the versions of tools/csi, so that Go compiles the Kubernetes client only once.
 module reprieve.dev/tools/prometheus-operator
 
-go 1.26.6
+go 1.27.0
 
 tool (
 	github.com/prometheus-operator/prometheus-operator/cmd/operator

@@ -4,7 +4,7 @@
 // Keep client-go and its dependencies at the versions of tools/csi, so that Go compiles them once.
 module reprieve.dev/tools/prometheus
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/prometheus/prometheus/cmd/promtool
 

@@ -1,7 +1,7 @@
 // Pins restic, which moves volume data. `cargo image` and the real node build it without cgo.
 module reprieve.dev/tools/restic
 
-go 1.25.8
+go 1.27.0
 
 tool github.com/restic/restic/cmd/restic
 

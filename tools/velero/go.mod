@@ -1,7 +1,7 @@
 // Velero and its plugin for S3, which `cargo bench --bench peers` runs beside Reprieve.
 module reprieve.dev/tools/velero
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/vmware-tanzu/velero-plugin-for-aws/velero-plugin-for-aws

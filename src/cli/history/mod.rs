@@ -143,7 +143,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
     let headings = columns(&Row::default())
         .map(|(heading, ..)| heading.replace("By", " by").replace("Reason", " reason"));
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(shown.iter().map(|at| headings[*at].to_uppercase()));
+    table.load_style(NOTHING).set_header(shown.iter().map(|at| headings[*at].to_uppercase()));
     table.add_rows(
         all.iter().map(|row| shown.iter().map(|at| printable(&row[*at].2)).collect::<Vec<_>>()),
     );

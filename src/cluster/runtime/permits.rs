@@ -99,7 +99,7 @@ impl Ticket {
 
         let mut has_paused = self.has_paused.lock();
         *has_paused =
-            *has_paused || pausing.fetch_update(Ordering::Relaxed, Ordering::Relaxed, join).is_ok();
+            *has_paused || pausing.try_update(Ordering::Relaxed, Ordering::Relaxed, join).is_ok();
         *has_paused
     }
 }

@@ -87,7 +87,7 @@ impl Reader {
     /// Renders a table, and wraps cells if the terminal is too narrow.
     pub fn table(&self, head: &[&str], rows: Vec<Vec<String>>) -> String {
         let mut table = Table::new();
-        table.load_preset(NOTHING).set_header(head).add_rows(rows);
+        table.load_style(NOTHING).set_header(head).add_rows(rows);
         if let Some(width) = self.width {
             table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
         }

@@ -1,5 +1,7 @@
 //! Signing and encryption of the files in the store.
 
+#![expect(deprecated, reason = "age prefers post-quantum keys, but our users have X25519 keys")]
+
 pub mod encryption;
 pub mod generate;
 pub mod signing;

@@ -13,6 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -32,7 +33,7 @@ impl Email {
 
 /// Returns the server side of TLS for these host names, and the certificate of its new CA.
 pub fn tls_server(names: &[&str]) -> (TlsAcceptor, String) {
-    let _ = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let _ = default_provider().install_default();
     // Two CAs with the same name would turn an unknown issuer into a bad signature.
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let name = format!("test {}", NEXT.fetch_add(1, Ordering::Relaxed));
@@ -41,7 +42,10 @@ pub fn tls_server(names: &[&str]) -> (TlsAcceptor, String) {
     let chain = CertificateDer::pem_slice_iter(identity.certificate.as_bytes());
     let chain = chain.collect::<Result<_, _>>().expect("a chain");
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).expect("a key");
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions();
+    let config =
+        config.expect("the default versions").with_no_client_auth().with_single_cert(chain, key);
     (
         TlsAcceptor::from(Arc::new(config.expect("a configuration"))),
         authority.certificate().to_owned(),

@@ -57,7 +57,7 @@ impl Archived {
         let version = version_of(&live);
         let sum = self.checksums.entry(list_of(key)).or_default();
         *sum = *sum + Checksum::of(&key.to_string(), &version, is_derived(&live));
-        let volatile = Some(live).filter(|_| has_volatile_status(&key.group, &key.kind));
+        let volatile = has_volatile_status(&key.group, &key.kind).then_some(live);
         let content = volatile.and_then(|live| Collected::of(live).ok()).map(content);
         self.objects.insert(key.clone(), ArchivedVersion { version, content });
     }

@@ -8,7 +8,7 @@ use super::table::{
 use crate::kinds::format::{counted, listed, text_of};
 
 /// Column separators, in order of preference.
-const DELIMITERS: [u8; 4] = [b'\t', b';', b',', b'|'];
+const DELIMITERS: [u8; 4] = *b"\t;,|";
 /// Reads each line as one cell.
 const NO_DELIMITER: u8 = 0;
 
