@@ -156,6 +156,9 @@ spec:
                       - Lost
                       - Skipped
                       type: string
+                    staysSuspended:
+                      description: True while the API server refuses to resume the Job.
+                      type: boolean
                   required:
                   - name
                   - state
@@ -396,6 +399,9 @@ spec:
                       - Lost
                       - Skipped
                       type: string
+                    staysSuspended:
+                      description: True while the API server refuses to resume the Job.
+                      type: boolean
                   required:
                   - name
                   - state

@@ -293,6 +293,10 @@ spec:
                     items:
                       description: Something that could not be restored, or that differs from the backup.
                       properties:
+                        command:
+                          description: The command that `message` asks for.
+                          nullable: true
+                          type: string
                         message:
                           description: A human-readable description.
                           type: string
@@ -310,6 +314,24 @@ spec:
                             The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                             `object`.
                           type: string
+                        subject:
+                          description: The object in `object`, if that is one of the cluster.
+                          nullable: true
+                          properties:
+                            kind:
+                              description: "The kind, with its API group. Example: `Deployment.apps`."
+                              type: string
+                            name:
+                              description: The name.
+                              type: string
+                            namespace:
+                              description: The namespace. Unset for a cluster-scoped object.
+                              nullable: true
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          type: object
                       required:
                       - message
                       - reason
@@ -455,6 +477,10 @@ spec:
                       items:
                         description: Something that could not be restored, or that differs from the backup.
                         properties:
+                          command:
+                            description: The command that `message` asks for.
+                            nullable: true
+                            type: string
                           message:
                             description: A human-readable description.
                             type: string
@@ -472,6 +498,24 @@ spec:
                               The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                               `object`.
                             type: string
+                          subject:
+                            description: The object in `object`, if that is one of the cluster.
+                            nullable: true
+                            properties:
+                              kind:
+                                description: "The kind, with its API group. Example: `Deployment.apps`."
+                                type: string
+                              name:
+                                description: The name.
+                                type: string
+                              namespace:
+                                description: The namespace. Unset for a cluster-scoped object.
+                                nullable: true
+                                type: string
+                            required:
+                            - kind
+                            - name
+                            type: object
                         required:
                         - message
                         - reason

@@ -89,8 +89,8 @@ spec:
                 type: boolean
               confirmPlan:
                 description: |-
-                  The value of `status.report.digest` from a dry run. The Restore then starts only if it would
-                  overwrite, swap and remove the same objects. Example: `9f86d081884c7d65`.
+                  The value of `status.report.digest` from a dry run. The Restore then makes no write
+                  that this plan lacks. A Site that now needs another one fails. Example: `9f86d081884c7d65`.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -135,7 +135,7 @@ spec:
                 type: object
               dryRun:
                 description: |-
-                  If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+                  If true, nothing is restored. `status.report` and `status.undo` have the plan.
                   Defaults to false. Immutable.
                 nullable: true
                 type: boolean
@@ -296,13 +296,6 @@ spec:
                 required:
                 - type
                 type: object
-              restart:
-                description: |-
-                  If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
-                  or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
-                  commands. Defaults to false.
-                nullable: true
-                type: boolean
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
@@ -855,6 +848,9 @@ spec:
                             - Lost
                             - Skipped
                             type: string
+                          staysSuspended:
+                            description: True while the API server refuses to resume the Job.
+                            type: boolean
                         required:
                         - name
                         - state
@@ -1034,6 +1030,10 @@ spec:
                 items:
                   description: Something that could not be restored, or that differs from the backup.
                   properties:
+                    command:
+                      description: The command that `message` asks for.
+                      nullable: true
+                      type: string
                     message:
                       description: A human-readable description.
                       type: string
@@ -1051,6 +1051,24 @@ spec:
                         The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                         `object`.
                       type: string
+                    subject:
+                      description: The object in `object`, if that is one of the cluster.
+                      nullable: true
+                      properties:
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        name:
+                          description: The name.
+                          type: string
+                        namespace:
+                          description: The namespace. Unset for a cluster-scoped object.
+                          nullable: true
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      type: object
                   required:
                   - message
                   - reason
@@ -1071,6 +1089,10 @@ spec:
                 items:
                   description: Something that could not be restored, or that differs from the backup.
                   properties:
+                    command:
+                      description: The command that `message` asks for.
+                      nullable: true
+                      type: string
                     message:
                       description: A human-readable description.
                       type: string
@@ -1088,6 +1110,24 @@ spec:
                         The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                         `object`.
                       type: string
+                    subject:
+                      description: The object in `object`, if that is one of the cluster.
+                      nullable: true
+                      properties:
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        name:
+                          description: The name.
+                          type: string
+                        namespace:
+                          description: The namespace. Unset for a cluster-scoped object.
+                          nullable: true
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      type: object
                   required:
                   - message
                   - reason
@@ -1210,9 +1250,7 @@ spec:
                       type: object
                     type: array
                   digest:
-                    description: >-
-                      Identifies the objects that the plan overwrites, swaps or removes, for
-                      `spec.confirmPlan`.
+                    description: Identifies the writes of the plan, for `spec.confirmPlan`.
                     nullable: true
                     type: string
                   interruptedSites:
@@ -1221,13 +1259,13 @@ spec:
                     type: integer
                   objects:
                     description: |-
-                      At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
-                      listed for each kind and outcome, apart from refusals and warnings.
+                      At most 600 objects of a diff. Unchanged objects are only counted. Without `include`, at most 20 are
+                      listed for each kind and outcome. The objects of a plan are in `status.undo.groups`.
                     items:
-                      description: An object in the report of a dry run.
+                      description: An object in a diff.
                       properties:
                         message:
-                          description: The cause of the outcome, or the fields that differ.
+                          description: The fields that differ.
                           type: string
                         object:
                           description: The object, as `Kind.group/namespace/name`.
@@ -1247,9 +1285,6 @@ spec:
                           - Remove
                           - Unchanged
                           type: string
-                        warning:
-                          description: True if restoring the object grants permissions or runs something again.
-                          type: boolean
                       required:
                       - object
                       - outcome
@@ -1354,6 +1389,12 @@ spec:
                     type: string
                   digest:
                     description: The digest of this plan, for `spec.rollback.confirm`.
+                    type: string
+                  follows:
+                    description: >-
+                      The UID of the earlier rollback whose end this one waits for, having checked
+                      its plan against that one's result.
+                    nullable: true
                     type: string
                   interrupts:
                     description: True if one of those workloads has a ready Pod.
@@ -1606,6 +1647,14 @@ spec:
                       - manifest
                       type: object
                     type: array
+                  waitsFor:
+                    description: What a rollback waits for.
+                    enum:
+                    - Write
+                    - Claims
+                    - Service
+                    nullable: true
+                    type: string
                   workloads:
                     description: "The workloads that are stopped and started again. Example: `StatefulSet/acme/db`."
                     items:
@@ -1692,9 +1741,7 @@ spec:
                 nullable: true
                 type: string
               undo:
-                description: >-
-                  The grouped plan or the timeline, for the dry run of an undo or of
-                  `source.store`.
+                description: The objects of a dry run's plan, or the timeline.
                 nullable: true
                 properties:
                   confirm:
@@ -1706,6 +1753,10 @@ spec:
                     items:
                       description: Objects of a plan that differ only in their namespace.
                       properties:
+                        command:
+                          description: The command that `message` asks for.
+                          nullable: true
+                          type: string
                         kind:
                           description: "The kind, with its API group. Example: `Deployment.apps`."
                           type: string
@@ -1721,7 +1772,7 @@ spec:
                             type: string
                           type: array
                         outcome:
-                          description: What the undo would do.
+                          description: What the recovery would do.
                           enum:
                           - Refuse
                           - Create
@@ -1736,7 +1787,7 @@ spec:
                           - Unchanged
                           type: string
                         warning:
-                          description: True if the undo would grant permissions, or run or restart something.
+                          description: True if the recovery would grant permissions, or run or restart something.
                           type: boolean
                       required:
                       - kind
@@ -2279,6 +2330,12 @@ spec:
                   type: object
                 maxItems: 1000
                 type: array
+              waitingFor:
+                description: >-
+                  What the Restore waits for, in words. With several Sites, it is the first one
+                  that waits.
+                nullable: true
+                type: string
             type: object
         required:
         - spec

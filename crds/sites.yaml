@@ -726,6 +726,13 @@ spec:
             description: The observed state of a Site.
             nullable: true
             properties:
+              binnedVolumes:
+                description: >-
+                  The PersistentVolumes of the deleted PVCs in the recycle bin, at most the
+                  newest 32.
+                items:
+                  type: string
+                type: array
               conditions:
                 default: []
                 description: |-
@@ -819,7 +826,7 @@ spec:
                     lacks much of it.
                   properties:
                     message:
-                      description: A description of what the later backup lacks.
+                      description: What the later backup lacks, and the command that brings it back.
                       type: string
                     name:
                       description: The name of the held backup.
@@ -1108,6 +1115,25 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              policies:
+                description: |-
+                  The Site's last 10 DeletionPolicies, oldest first. The journal covers each period only as far as its
+                  policy did.
+                items:
+                  description: A DeletionPolicy that a Site has had.
+                  properties:
+                    name:
+                      description: The name of the policy.
+                      type: string
+                    untilTime:
+                      description: When the Site moved to another one. Unset for the current policy.
+                      format: date-time
+                      nullable: true
+                      type: string
+                  required:
+                  - name
+                  type: object
+                type: array
               restore:
                 description: The restore in progress, if any.
                 nullable: true
@@ -1291,6 +1317,9 @@ spec:
                           - Lost
                           - Skipped
                           type: string
+                        staysSuspended:
+                          description: True while the API server refuses to resume the Job.
+                          type: boolean
                       required:
                       - name
                       - state
@@ -1432,6 +1461,11 @@ spec:
                 - restoreUid
                 - verified
                 type: object
+              retireTime:
+                description: When the Site retires. Set together with the condition `Retiring`.
+                format: date-time
+                nullable: true
+                type: string
               savedFiles:
                 description: >-
                   How old the saved files are, and how many PVCs have none. Unset for a Site

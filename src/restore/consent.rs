@@ -24,6 +24,10 @@ pub enum Write<'a> {
     Swap,
     /// A PVC gets its data from this source. A copy and a snapshot have a time.
     Data(ClaimSource, Option<Time>),
+    /// The source of a PVC is not known while its namespace is being deleted.
+    BestData,
+    /// A swap stops this workload, or writes this object's state.
+    WithSwap,
     Remove,
     Restart,
     Run,
@@ -36,6 +40,8 @@ impl Write<'_> {
             Self::Overwrite(backup) => format!("overwrite {backup}"),
             Self::Swap => "swap".to_owned(),
             Self::Data(source, time) => serde_json::json!([source, time]).to_string(),
+            Self::BestData => "best data".to_owned(),
+            Self::WithSwap => "with swap".to_owned(),
             Self::Remove => "remove".to_owned(),
             Self::Restart => "restart".to_owned(),
             Self::Run => "run".to_owned(),

@@ -28,10 +28,12 @@ impl Verdicts {
         let is_current = !is_last || ctx.tenants.settled().await;
 
         let mut by_site = None;
-        if answers_for_tenant(restore) && !restore.spec.cancel {
+        if answers_for_tenant(restore) {
             by_site = Some(serving(ctx, sites).await?);
         }
-        Ok(Self { by_site, is_current, seconds: ctx.now().seconds_since(since) })
+        // A cancellation ends the wait, and the verdict stands.
+        let seconds = if restore.spec.cancel { i64::MAX } else { ctx.now().seconds_since(since) };
+        Ok(Self { by_site, is_current, seconds })
     }
 
     /// Returns the verdict on a Site in which a recovery has nothing to do.

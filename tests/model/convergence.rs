@@ -21,12 +21,10 @@ impl Model {
         }
         let (mut state, mut finished) = self.run(initial);
         if !finished {
-            for of in 0..self.scope.requests.len() {
-                if let Some(id) = state.requests[of] {
-                    let mut request = (*self.request(id)).clone();
-                    request.spec.cancel = true;
-                    state.requests[of] = Some(self.put_request(request));
-                }
+            for id in state.requests.iter_mut().flatten() {
+                let mut request = (*self.request(*id)).clone();
+                request.spec.cancel = true;
+                *id = self.put_request(request);
             }
             (state, finished) = self.run(state);
         }
@@ -55,13 +53,11 @@ impl Model {
         if env.policy != Policy::Stricter {
             env.policy = Policy::Base;
         }
-        for site in 0..SITES.len() {
-            let held = state.sites[site]
-                .map(|id| self.site(id))
-                .filter(|it| it.site.spec.legal_hold.is_some());
+        for site in &mut state.sites {
+            let held = site.map(|id| self.site(id)).filter(|it| it.site.spec.legal_hold.is_some());
             if let Some(mut live) = held.map(|live| (*live).clone()) {
                 live.site.spec.legal_hold = None;
-                state.sites[site] = Some(self.put_site(live));
+                *site = Some(self.put_site(live));
             }
         }
         // Users undo changes that block a purge in progress, because the request reports them.

@@ -726,6 +726,13 @@ spec:
             description: The observed state of a Site.
             nullable: true
             properties:
+              binnedVolumes:
+                description: >-
+                  The PersistentVolumes of the deleted PVCs in the recycle bin, at most the
+                  newest 32.
+                items:
+                  type: string
+                type: array
               conditions:
                 default: []
                 description: |-
@@ -819,7 +826,7 @@ spec:
                     lacks much of it.
                   properties:
                     message:
-                      description: A description of what the later backup lacks.
+                      description: What the later backup lacks, and the command that brings it back.
                       type: string
                     name:
                       description: The name of the held backup.
@@ -1108,6 +1115,25 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              policies:
+                description: |-
+                  The Site's last 10 DeletionPolicies, oldest first. The journal covers each period only as far as its
+                  policy did.
+                items:
+                  description: A DeletionPolicy that a Site has had.
+                  properties:
+                    name:
+                      description: The name of the policy.
+                      type: string
+                    untilTime:
+                      description: When the Site moved to another one. Unset for the current policy.
+                      format: date-time
+                      nullable: true
+                      type: string
+                  required:
+                  - name
+                  type: object
+                type: array
               restore:
                 description: The restore in progress, if any.
                 nullable: true
@@ -1291,6 +1317,9 @@ spec:
                           - Lost
                           - Skipped
                           type: string
+                        staysSuspended:
+                          description: True while the API server refuses to resume the Job.
+                          type: boolean
                       required:
                       - name
                       - state
@@ -1432,6 +1461,11 @@ spec:
                 - restoreUid
                 - verified
                 type: object
+              retireTime:
+                description: When the Site retires. Set together with the condition `Retiring`.
+                format: date-time
+                nullable: true
+                type: string
               savedFiles:
                 description: >-
                   How old the saved files are, and how many PVCs have none. Unset for a Site
@@ -4893,6 +4927,9 @@ spec:
                       - Lost
                       - Skipped
                       type: string
+                    staysSuspended:
+                      description: True while the API server refuses to resume the Job.
+                      type: boolean
                   required:
                   - name
                   - state
@@ -5133,6 +5170,9 @@ spec:
                       - Lost
                       - Skipped
                       type: string
+                    staysSuspended:
+                      description: True while the API server refuses to resume the Job.
+                      type: boolean
                   required:
                   - name
                   - state
@@ -5405,8 +5445,8 @@ spec:
                 type: boolean
               confirmPlan:
                 description: |-
-                  The value of `status.report.digest` from a dry run. The Restore then starts only if it would
-                  overwrite, swap and remove the same objects. Example: `9f86d081884c7d65`.
+                  The value of `status.report.digest` from a dry run. The Restore then makes no write
+                  that this plan lacks. A Site that now needs another one fails. Example: `9f86d081884c7d65`.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -5451,7 +5491,7 @@ spec:
                 type: object
               dryRun:
                 description: |-
-                  If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+                  If true, nothing is restored. `status.report` and `status.undo` have the plan.
                   Defaults to false. Immutable.
                 nullable: true
                 type: boolean
@@ -5612,13 +5652,6 @@ spec:
                 required:
                 - type
                 type: object
-              restart:
-                description: |-
-                  If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
-                  or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
-                  commands. Defaults to false.
-                nullable: true
-                type: boolean
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
@@ -6171,6 +6204,9 @@ spec:
                             - Lost
                             - Skipped
                             type: string
+                          staysSuspended:
+                            description: True while the API server refuses to resume the Job.
+                            type: boolean
                         required:
                         - name
                         - state
@@ -6350,6 +6386,10 @@ spec:
                 items:
                   description: Something that could not be restored, or that differs from the backup.
                   properties:
+                    command:
+                      description: The command that `message` asks for.
+                      nullable: true
+                      type: string
                     message:
                       description: A human-readable description.
                       type: string
@@ -6367,6 +6407,24 @@ spec:
                         The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                         `object`.
                       type: string
+                    subject:
+                      description: The object in `object`, if that is one of the cluster.
+                      nullable: true
+                      properties:
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        name:
+                          description: The name.
+                          type: string
+                        namespace:
+                          description: The namespace. Unset for a cluster-scoped object.
+                          nullable: true
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      type: object
                   required:
                   - message
                   - reason
@@ -6387,6 +6445,10 @@ spec:
                 items:
                   description: Something that could not be restored, or that differs from the backup.
                   properties:
+                    command:
+                      description: The command that `message` asks for.
+                      nullable: true
+                      type: string
                     message:
                       description: A human-readable description.
                       type: string
@@ -6404,6 +6466,24 @@ spec:
                         The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                         `object`.
                       type: string
+                    subject:
+                      description: The object in `object`, if that is one of the cluster.
+                      nullable: true
+                      properties:
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        name:
+                          description: The name.
+                          type: string
+                        namespace:
+                          description: The namespace. Unset for a cluster-scoped object.
+                          nullable: true
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      type: object
                   required:
                   - message
                   - reason
@@ -6526,9 +6606,7 @@ spec:
                       type: object
                     type: array
                   digest:
-                    description: >-
-                      Identifies the objects that the plan overwrites, swaps or removes, for
-                      `spec.confirmPlan`.
+                    description: Identifies the writes of the plan, for `spec.confirmPlan`.
                     nullable: true
                     type: string
                   interruptedSites:
@@ -6537,13 +6615,13 @@ spec:
                     type: integer
                   objects:
                     description: |-
-                      At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
-                      listed for each kind and outcome, apart from refusals and warnings.
+                      At most 600 objects of a diff. Unchanged objects are only counted. Without `include`, at most 20 are
+                      listed for each kind and outcome. The objects of a plan are in `status.undo.groups`.
                     items:
-                      description: An object in the report of a dry run.
+                      description: An object in a diff.
                       properties:
                         message:
-                          description: The cause of the outcome, or the fields that differ.
+                          description: The fields that differ.
                           type: string
                         object:
                           description: The object, as `Kind.group/namespace/name`.
@@ -6563,9 +6641,6 @@ spec:
                           - Remove
                           - Unchanged
                           type: string
-                        warning:
-                          description: True if restoring the object grants permissions or runs something again.
-                          type: boolean
                       required:
                       - object
                       - outcome
@@ -6670,6 +6745,12 @@ spec:
                     type: string
                   digest:
                     description: The digest of this plan, for `spec.rollback.confirm`.
+                    type: string
+                  follows:
+                    description: >-
+                      The UID of the earlier rollback whose end this one waits for, having checked
+                      its plan against that one's result.
+                    nullable: true
                     type: string
                   interrupts:
                     description: True if one of those workloads has a ready Pod.
@@ -6922,6 +7003,14 @@ spec:
                       - manifest
                       type: object
                     type: array
+                  waitsFor:
+                    description: What a rollback waits for.
+                    enum:
+                    - Write
+                    - Claims
+                    - Service
+                    nullable: true
+                    type: string
                   workloads:
                     description: "The workloads that are stopped and started again. Example: `StatefulSet/acme/db`."
                     items:
@@ -7008,9 +7097,7 @@ spec:
                 nullable: true
                 type: string
               undo:
-                description: >-
-                  The grouped plan or the timeline, for the dry run of an undo or of
-                  `source.store`.
+                description: The objects of a dry run's plan, or the timeline.
                 nullable: true
                 properties:
                   confirm:
@@ -7022,6 +7109,10 @@ spec:
                     items:
                       description: Objects of a plan that differ only in their namespace.
                       properties:
+                        command:
+                          description: The command that `message` asks for.
+                          nullable: true
+                          type: string
                         kind:
                           description: "The kind, with its API group. Example: `Deployment.apps`."
                           type: string
@@ -7037,7 +7128,7 @@ spec:
                             type: string
                           type: array
                         outcome:
-                          description: What the undo would do.
+                          description: What the recovery would do.
                           enum:
                           - Refuse
                           - Create
@@ -7052,7 +7143,7 @@ spec:
                           - Unchanged
                           type: string
                         warning:
-                          description: True if the undo would grant permissions, or run or restart something.
+                          description: True if the recovery would grant permissions, or run or restart something.
                           type: boolean
                       required:
                       - kind
@@ -7595,6 +7686,12 @@ spec:
                   type: object
                 maxItems: 1000
                 type: array
+              waitingFor:
+                description: >-
+                  What the Restore waits for, in words. With several Sites, it is the first one
+                  that waits.
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -7904,6 +8001,10 @@ spec:
                     items:
                       description: Something that could not be restored, or that differs from the backup.
                       properties:
+                        command:
+                          description: The command that `message` asks for.
+                          nullable: true
+                          type: string
                         message:
                           description: A human-readable description.
                           type: string
@@ -7921,6 +8022,24 @@ spec:
                             The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                             `object`.
                           type: string
+                        subject:
+                          description: The object in `object`, if that is one of the cluster.
+                          nullable: true
+                          properties:
+                            kind:
+                              description: "The kind, with its API group. Example: `Deployment.apps`."
+                              type: string
+                            name:
+                              description: The name.
+                              type: string
+                            namespace:
+                              description: The namespace. Unset for a cluster-scoped object.
+                              nullable: true
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          type: object
                       required:
                       - message
                       - reason
@@ -8066,6 +8185,10 @@ spec:
                       items:
                         description: Something that could not be restored, or that differs from the backup.
                         properties:
+                          command:
+                            description: The command that `message` asks for.
+                            nullable: true
+                            type: string
                           message:
                             description: A human-readable description.
                             type: string
@@ -8083,6 +8206,24 @@ spec:
                               The name of the Site. Empty if the Site is unknown or the entry is not about a Site. See
                               `object`.
                             type: string
+                          subject:
+                            description: The object in `object`, if that is one of the cluster.
+                            nullable: true
+                            properties:
+                              kind:
+                                description: "The kind, with its API group. Example: `Deployment.apps`."
+                                type: string
+                              name:
+                                description: The name.
+                                type: string
+                              namespace:
+                                description: The namespace. Unset for a cluster-scoped object.
+                                nullable: true
+                                type: string
+                            required:
+                            - kind
+                            - name
+                            type: object
                         required:
                         - message
                         - reason

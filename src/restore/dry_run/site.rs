@@ -111,10 +111,12 @@ async fn list_plan(
     let progress = AttemptProgress::default();
     let planner = reads.planner(&observed, &progress);
     let mut planned = Box::pin(plan::site(&planner)).await?;
-    listed.writes = planned.hashed(job, &plan);
+    let writes = planned.hashed(job, &plan);
 
     Box::pin(Rehearsal { reads: &reads, planner, would_run }.run(&mut planned)).await?;
     list_steps(context, &plan, &planned, listed);
+    // Consent covers only what was shown.
+    listed.writes = writes;
     Box::pin(list_consequences(&reads, &observed, &planned, listed)).await?;
 
     let has_work = plan.items().any(|(key, _)| observed.has_work(key));

@@ -26,6 +26,7 @@ use crate::kinds::Reason;
 use crate::restore::action::Action;
 use crate::restore::action::decide::decide;
 use crate::restore::gate::facts::Proposal;
+use crate::restore::site::attempt::Interrupted;
 
 /// What the gate and the rule of [`together`] need to know about the content of the planned objects.
 #[derive(Default)]
@@ -68,7 +69,20 @@ pub async fn site(planner: &Planner<'_>) -> Answer<SitePlan> {
     planned.restarts = Box::pin(planner.restarts(&planned)).await?;
 
     let proposal = planner.proposal(&planned, contents.outlines);
-    planned.interrupts = Box::pin(planner.admit(&proposal)).await?.interrupts;
+    match Box::pin(planner.admit(&proposal)).await {
+        Ok(permit) => planned.interrupts = permit.interrupts,
+        // Missing objects come back although their readers must not be restarted.
+        Err(Interrupted::Failed(harms)) if planned.only_creates() => {
+            let rest = Proposal { restarts: Default::default(), ..proposal };
+            planned.interrupts = Box::pin(planner.admit(&rest)).await?.interrupts;
+            for restart in planned.restarts.values_mut().filter(|it| it.action == Action::Restart) {
+                let why = format!("is not restarted: {}", harms[0].message);
+                restart.action = Action::Refuse(Reason::RestartNeeded, why);
+                restart.command = None;
+            }
+        }
+        Err(interrupted) => return Err(interrupted),
+    }
     Ok(planned)
 }
 
@@ -105,7 +119,8 @@ impl Planner<'_> {
                 Some(Step { note, is_warning, ..Step::new(action, state) })
             }
             Some(_) if key.home().is_some_and(|it| terminating.contains(it)) => {
-                let note = "is deleted with its namespace, and then restored".to_owned();
+                let source = if key.is_pvc() { " from its best source" } else { "" };
+                let note = format!("is deleted with its namespace, and then restored{source}");
                 Some(Step { note, ..Step::new(Action::Create, State::Missing) })
             }
             Some(seen) if seen.same => None,
@@ -122,7 +137,10 @@ impl Planner<'_> {
         let creates = |key: &ObjectKey, planned: &SitePlan| {
             planned.steps.get(key).is_some_and(|it| it.action == Action::Create)
         };
-        let needs_source = |key: &ObjectKey| key.is_pvc() && observed.is_reviewed;
+        let is_awaited =
+            |key: &ObjectKey| self.job.overwrites.values().any(|it| it.needs.contains(key));
+        let needs_source =
+            |key: &ObjectKey| key.is_pvc() && (observed.is_reviewed || is_awaited(key));
         let is_judged = |key: &ObjectKey| plan.is_in_running_part(key);
         let is_open = |key: &ObjectKey, planned: &SitePlan| {
             let step = planned.steps.get(key);

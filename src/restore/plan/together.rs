@@ -64,6 +64,7 @@ pub fn hold_back(planned: &mut SitePlan, ties: &BTreeMap<ObjectKey, Ties>, job: 
         let mut held = claims_without_password(planned, job, plan);
         held.extend(workloads_without_claims(planned, plan));
         held.extend(tied_overwrites(planned, ties));
+        held.extend(overwrites_without_needs(planned, job));
         if held.is_empty() {
             break;
         }
@@ -141,6 +142,24 @@ fn tied_overwrites(planned: &SitePlan, ties: &BTreeMap<ObjectKey, Ties>) -> Vec<
         let own = ties.get_key_value(key)?;
         let (other, _) = staying.iter().find(|it| belongs_to(own, **it))?;
         let why = format!("not changed back, because it must fit {other}, which stays as it is");
+        let step =
+            Step { action: Action::Refuse(Reason::Conflict, why), ..planned.steps[key].clone() };
+        Some((key.clone(), step))
+    };
+    planned.with_action(Action::Overwrite).filter_map(refuse).collect()
+}
+
+fn overwrites_without_needs(planned: &SitePlan, job: &Job) -> Vec<(ObjectKey, Step)> {
+    let stays_missing = |need: &&ObjectKey| {
+        let step = planned.steps.get(need);
+        step.is_some_and(|it| {
+            matches!((&it.action, &it.state), (Action::Refuse(..), State::Missing))
+        })
+    };
+
+    let refuse = |key: &ObjectKey| {
+        let need = job.overwrites.get(key)?.needs.iter().find(stays_missing)?;
+        let why = format!("not changed back, because it needs {need}, which cannot be restored");
         let step =
             Step { action: Action::Refuse(Reason::Conflict, why), ..planned.steps[key].clone() };
         Some((key.clone(), step))

@@ -126,6 +126,12 @@ impl SitePlan {
         self.restarts.iter().filter(|(_, it)| it.action == Action::Restart).map(|(key, _)| key)
     }
 
+    pub fn only_creates(&self) -> bool {
+        let changes =
+            |it: &Step| it.reverts() || matches!(it.action, Action::Remove | Action::Swap(_));
+        self.with_action(Action::Create).next().is_some() && !self.steps.values().any(changes)
+    }
+
     /// Leaves out what a controller would create anyway, such as the Pods of a workload.
     fn writes<'a>(&self, job: &'a Job, plan: &Plan) -> Vec<(ObjectKey, Write<'a>)> {
         let of_step = |(key, step): (&ObjectKey, &Step)| {
@@ -148,6 +154,13 @@ impl SitePlan {
 
         let mut all = Vec::from_iter(self.steps.iter().filter_map(of_step));
         all.extend(self.volumes.iter().map(of_volume));
+        let lacks_source = |key: &&ObjectKey| {
+            key.is_pvc() && self.volumes.iter().all(|it| it.claim != key.claim_name())
+        };
+        let unsourced = self.with_action(Action::Create).filter(lacks_source);
+        all.extend(unsourced.map(|key| (key.clone(), Write::BestData)));
+        let swapped = self.swap.workloads.iter().chain(&self.swap.state);
+        all.extend(swapped.map(|key| (key.clone(), Write::WithSwap)));
         all.extend(self.restarted().map(|key| (key.clone(), Write::Restart)));
         all.extend(self.hooks.iter().map(|key| (key.clone(), Write::Run)));
         all
@@ -175,7 +188,13 @@ impl SitePlan {
             Write::Create | Write::Swap if self.has_begun => {
                 has(key, Write::Create) || has(key, Write::Swap)
             }
+            Write::WithSwap | Write::BestData if self.has_begun => true,
+            Write::Data(..) if has(key, Write::BestData) => true,
             Write::Data(..) if self.has_begun && has(key, Write::Swap) => true,
+            // The plan names the backup's copy as the fallback for a disk that fails its mount test.
+            Write::Data(source, _) if self.has_begun && source.is_saved() => {
+                has(key, Write::Create)
+            }
             _ => has(key, write),
         };
         let mut writes = self.writes(job, plan).into_iter();

@@ -64,6 +64,13 @@ impl<'a> Executor<'a> {
         if let Some(confirmed) = &self.context.confirmed
             && let Some(key) = planned.confine(confirmed, self.job, plan)
         {
+            // Somebody else may have created the namespace of a new Site. The next attempt looks.
+            if states.is_none() {
+                return Err(Interrupted::waiting(
+                    Reason::Progressing,
+                    format!("{key} is not in the confirmed plan"),
+                ));
+            }
             let what =
                 if planned.has_begun { "the recovery has stopped" } else { "nothing was changed" };
             let why = format!("{what}, because this write {UNCONFIRMED}");

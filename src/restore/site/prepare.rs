@@ -289,7 +289,8 @@ impl RestoreContext {
         live: &Site,
     ) -> Result<Option<VerifiedSite>, Interrupted> {
         let status = live.status.as_ref().filter(|it| it.missing_volumes.is_empty());
-        let last = status.and_then(|it| it.last_restore.as_ref()).filter(|it| it.left_out == 0);
+        let last =
+            status.and_then(|it| it.last_restore.as_ref()).filter(|_| self.is_repeated(job, live));
         let Some(last) =
             last.filter(|_| self.rules.sites == Sites::Lost && !namespaces::is_marked(live))
         else {
@@ -302,12 +303,13 @@ impl RestoreContext {
         Ok(is_done.then(|| unchanged(job, live, last.objects)))
     }
 
-    /// Whether a Site that lacks nothing has just been restored from this backup, or from its last state.
+    /// Whether a Site has just been restored whole from this backup, or from its last state.
     fn is_repeated(&self, job: &Job, live: &Site) -> bool {
         let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
         last.is_some_and(|last| {
             let is_same = last.backup.as_ref().is_some_and(|it| it.location == job.backup.location);
-            self.created.seconds_since(last.verified_time) < REPEAT_SECONDS
+            last.left_out == 0
+                && self.created.seconds_since(last.verified_time) < REPEAT_SECONDS
                 && (is_same || self.options.wants_latest)
         })
     }

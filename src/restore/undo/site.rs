@@ -19,7 +19,7 @@ use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::read::{Journal, Query};
-use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
+use crate::kinds::{HealthState, Reason, RestoreFailure, Site, Time, names};
 use crate::restore::ending::Ending;
 use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
 use crate::restore::source::selection::{Choice, Chosen, SiteReversal, SourceError, store_error};
@@ -216,11 +216,9 @@ impl<'a> SiteUndo<'a> {
                 .push(self.write(&planned.archive(&selected), overwrites, follow_up).await?);
         }
 
-        if !has_work
-            && undo.source.ids.is_some()
-            && undo.include.is_empty()
-            && undo.exclude.is_empty()
-        {
+        let is_down = self.site.serving().is_some_and(|it| it.state == HealthState::Down);
+        let is_concerned = undo.source.ids.is_some() || is_down && !selected.suspect.is_empty();
+        if !has_work && is_concerned && undo.include.is_empty() && undo.exclude.is_empty() {
             choice.failures.extend(self.outages().await.map_err(unavailable)?);
         }
         let mut outside = vec![];

@@ -510,12 +510,7 @@ async fn restore(stage: &TestCluster, request: &str, before: &[Snapshot]) {
     let live = stage.admin.wait_until("rst back-again", "a final state", |live| {
         !live["status"]["completionTime"].is_null()
     });
-    expect_condition(&live, "Succeeded", &["False", "0 of 2"]);
-    for site in ["acme", "bolt"] {
-        let failures = live["status"]["failures"].as_array().cloned().unwrap_or_default();
-        let named = failures.iter().find(|f| f["site"] == site).cloned().unwrap_or_default();
-        expect(&format!("failure of {site}"), "SiteLives", &named["reason"], &live);
-    }
+    expect_condition(&live, "Succeeded", &["True", "2 of 2"]);
     for (old, new) in now.iter().zip(stage.snapshots().await) {
         old.expect_untouched(&new, "I10: after a second restore");
     }

@@ -98,11 +98,7 @@ async fn waves_recheck_gates_and_stop_on_cancel() {
     let source = json!({"deletionRequestRef": {"name": "waves"}});
     let live = stage.try_restore("back", &source);
     // The Site that was restored earlier is left unchanged.
-    let failures = live["status"]["failures"].as_array().cloned().unwrap_or_default();
-    assert_eq!(failures.len(), 1, "{}", live["status"]);
-    expect("site", &site(1), &failures[0]["site"], &live);
-    expect("reason", "SiteLives", &failures[0]["reason"], &live);
-    assert_eq!(live["status"]["sites"]["verified"], 3, "{}", live["status"]);
+    assert_eq!(live["status"]["sites"]["verified"], 4, "{}", live["status"]);
     before[&1]
         .expect_untouched(&stage.snapshot(&site(1)).await, "the Site that was restored earlier");
     for (n, now) in snapshots(&stage, 1..=4).await {

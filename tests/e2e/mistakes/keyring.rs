@@ -1,6 +1,8 @@
 //! Tracks every age identity and signing key that the operator has had, and which of them it still
 //! has.
 
+#![expect(deprecated, reason = "the operator has X25519 keys")]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

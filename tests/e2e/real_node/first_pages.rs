@@ -162,7 +162,7 @@ async fn lose_everything(deployed: &[&str]) {
     }
     shell.run(&[guide]);
     crate::support::checks::after_command(new.sandbox.dir());
-    new.restorer.expect_line("restore all --yes", 3, &["nothing was changed"]);
+    new.restorer.expect_line("restore all --yes", 0, &["verified"]);
 
     for (name, password) in TENANTS.iter().zip(&passwords) {
         assert_eq!(in_files(&new, name, SERVED), format!("{password} {password}"));

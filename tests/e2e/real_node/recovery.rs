@@ -158,6 +158,6 @@ async fn a_second_try_gets_the_objects_and_rows_of_an_earlier_backup() {
     acme.expect_rows(&saved, &later);
 
     let newest = acme.wait_for_writes();
-    stage.restorer.expect_line(&second_try, 3, &["nothing was changed"]);
+    stage.restorer.expect_line(&second_try, 0, &["verified"]);
     acme.expect_rows(&newest, &later);
 }

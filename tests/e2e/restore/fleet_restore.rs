@@ -551,8 +551,6 @@ async fn stops_when_cancelled_or_deleted(fixture: &mut Fixture) {
 
     fixture.admin.create(&restore("last", 8)).expect_ok();
     let live = fixture.ended("last").await;
-    for failure in live["status"]["failures"].as_array().expect("failures") {
-        expect("reason", "SiteLives", &failure["reason"], failure);
-    }
+    assert!(condition(&live, "Succeeded").starts_with("True"), "{}", live["status"]);
     fixture.expect_complete("after the last Restore").await;
 }

@@ -116,3 +116,31 @@ async fn settings_stay_with_an_immutable_workload_until_the_printed_command_has_
     assert_eq!(layouts(), json!(["old", "old", "old"]));
     assert_eq!(office.admin.get("statefulset login -n acme")["status"]["readyReplicas"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_plan_for_a_terminating_namespace_covers_the_data_of_its_pvcs() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    back_up(&office.admin, "good", "acme");
+    let claim = office.admin.get("pvc -n acme")["items"][0].take();
+    let name = text(&claim["metadata"]["name"]);
+    let set_finalizers = |all: Value| {
+        let patch = json!({"metadata": {"finalizers": all}});
+        office.kubectl(&format!("patch pvc {name} -n acme --type=merge -p {patch}"));
+    };
+    set_finalizers(json!(["example.com/slow"]));
+    office.kubectl("delete namespace acme --wait=false");
+    office.admin.wait_until(&format!("pvc {name} -n acme"), "its deletion", |it| {
+        it["metadata"]["deletionTimestamp"].is_string()
+    });
+
+    let mut manifest = restore("confirmed", &json!({"sites": {"ids": ["site-1"]}}));
+    let mut plan = office.json("oncall", "restore site site-1 --dry-run");
+    manifest["spec"]["confirmPlan"] = plan["report"]["digest"].take();
+    office.user("oncall").create(&manifest).expect_ok();
+    set_finalizers(json!([]));
+
+    expect_condition(&ended(&office.admin, "confirmed"), "Succeeded", &["True"]);
+    let restored = office.admin.get(&format!("pvc {name} -n acme"));
+    assert_eq!(restored["spec"]["volumeName"], claim["spec"]["volumeName"]);
+}

@@ -40,6 +40,15 @@ async fn a_tenant_that_stays_down_fails_every_recovery_but_that_of_named_objects
     office.run("oncall", "restore site site-1 --object=configmap/second", 0, &["down", "verified"]);
     office.undo(&outage, 0, &["serving", "verified"]);
     office.run("oncall", &format!("undo {first} --yes"), 0, &[]);
+
+    // The repeat of a period has nothing to undo, and its tenant is as down as before.
+    office.entry_for(|| office.kubectl("delete deployment shop -n acme"));
+    office.kubectl("wait --for=condition=Serving=False site/acme");
+    let undo = undo_from_now();
+    office.kubectl("delete configmap first -n acme");
+    for _ in 0..2 {
+        office.run("oncall", &format!("{undo} --yes"), 3, &["still down"]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,6 +84,7 @@ async fn a_bad_line_an_empty_topic_and_a_workload_without_a_backup_are_no_succes
     office.entry_for(|| office.kubectl("create deployment billing -n acme --image=billing"));
     office.entry_for(|| office.kubectl("delete deployment/billing configmap/shop -n acme"));
     office.run("oncall", "restore site site-1", 3, &["billing"]);
+    office.run("oncall", "restore site site-1", 3, &[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -54,7 +54,7 @@ async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
     stage.restorer.expect_line(&format!("{accept} --dry-run"), 0, &["empty volume"]);
     stage.restorer.expect_line(accept, 0, &["Empty"]);
     assert_eq!(in_files(&stage, "plain", "test ! -e /files/text && echo new > /files/text"), "");
-    stage.restorer.expect_line(accept, 3, &["nothing was changed"]);
+    stage.restorer.expect_line(accept, 0, &["verified"]);
     assert_eq!(in_files(&stage, "plain", "cat /files/text"), "new");
 }
 

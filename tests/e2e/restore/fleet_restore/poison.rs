@@ -268,8 +268,7 @@ pub async fn broken_sites_do_not_block_others(fixture: &mut Fixture) {
             .expect_ok();
         let live = fixture.ended(&again).await;
         let failures = live["status"]["failures"].as_array().cloned().unwrap_or_default();
-        // Repeated attempts skip the Sites that are already restored.
-        if failures.iter().all(|failure| failure["reason"] == "SiteLives") {
+        if failures.is_empty() {
             break;
         }
         // Retry, because discovery results and admission policies are cached for a while.
