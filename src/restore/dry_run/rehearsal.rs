@@ -152,6 +152,11 @@ impl Rehearsal<'_> {
         let Live { context, writer, plan, .. } = *self.reads;
         let key = desired.key();
         let namespace = key.namespace.as_deref();
+        if let Ok(Some((reason, why))) = writer.leaves_out(kind, desired).await {
+            step.action = Action::Keep(reason, why.to_owned());
+            return Ok(());
+        }
+
         let mut notes = Vec::from_iter((!step.note.is_empty()).then_some(step.note.as_str()));
 
         if namespace

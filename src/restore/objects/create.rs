@@ -52,7 +52,32 @@ struct PreparedBody {
     notice: Option<(Reason, String)>,
 }
 
+const FINISHED: &str = "not restored, because it had finished and would run again";
+const NO_CONTENT: &str = "not restored, because its VolumeSnapshotContent is missing, was never ready, or is not known to belong to this site";
+
 impl ObjectWriter<'_> {
+    /// Returns why [`Self::create`] would leave a missing object out.
+    pub async fn leaves_out(
+        &self,
+        kind: &Kind,
+        desired: &DesiredObject<'_>,
+    ) -> Result<Option<(Reason, &'static str)>, WriteError> {
+        let (key, uid) = (desired.key(), desired.item.uid.as_deref());
+        if self.would_run_again(kind, desired) {
+            return Ok(Some((Reason::NotRunAgain, FINISHED)));
+        }
+        let lacks_content = matches!(SpecialCase::of(key), Some(SpecialCase::VolumeSnapshot))
+            && !self.can_bind_snapshot(key, uid, &desired.entry.object()).await?;
+        Ok(lacks_content.then_some((Reason::SnapshotMissing, NO_CONTENT)))
+    }
+
+    /// The object would briefly have no status, and its controller would run it again.
+    fn would_run_again(&self, kind: &Kind, desired: &DesiredObject<'_>) -> bool {
+        desired.item.ended
+            && self.needs_status_write(kind, desired.item)
+            && !rules::is_job(desired.key())
+    }
+
     /// Creates a Site or App that was missing. Returns false if it exists by now. It is not
     /// compared, because a GitOps tool would recreate it from the same manifest. Only the restore
     /// annotation shows who created it.
@@ -72,16 +97,12 @@ impl ObjectWriter<'_> {
         let (key, item) = (desired.key(), desired.item);
         let kind = self.kind(&item.api_version, key)?;
         let separate_status = self.needs_status_write(kind, item);
-        // The object would briefly have no status, and its controller would run it again.
-        if item.ended && separate_status && !rules::is_job(key) {
-            let why = "not restored, because it had finished and would run again".to_owned();
-            return Ok(WriteOutcome::LeftOut(Reason::NotRunAgain, why));
+        if self.would_run_again(kind, desired) {
+            return Ok(WriteOutcome::LeftOut(Reason::NotRunAgain, FINISHED.to_owned()));
         }
         let special = SpecialCase::of(key);
         let Some(mut body) = self.prepare_body(kind, special, desired, plan).await? else {
-            let why = "not restored, because its VolumeSnapshotContent is missing, was never ready, or \
-                 is not known to belong to this site";
-            return Ok(WriteOutcome::LeftOut(Reason::SnapshotMissing, why.to_owned()));
+            return Ok(WriteOutcome::LeftOut(Reason::SnapshotMissing, NO_CONTENT.to_owned()));
         };
         let result = match self.post(kind, key, body.bytes.clone()).await {
             Ok(created) => Ok(created),

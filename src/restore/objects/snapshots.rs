@@ -175,6 +175,32 @@ impl ObjectWriter<'_> {
         Ok(self.read(&snapshot_kind(), key).await?)
     }
 
+    async fn content_of(
+        &self,
+        key: &ObjectKey,
+        uid: Option<&str>,
+        named: Option<&str>,
+    ) -> Result<Option<Content>, WriteError> {
+        for max_age in [MAX_AGE, MAX_AGE_ON_MISS] {
+            let listed = self.contents.list(self.client, max_age).await?.unwrap_or_default();
+            if let Some(found) = content_for(&listed, self.site_id, uid, key, named) {
+                return Ok(Some(found.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether [`Self::bind_snapshot`] would let a missing VolumeSnapshot be created.
+    pub async fn can_bind_snapshot(
+        &self,
+        key: &ObjectKey,
+        uid: Option<&str>,
+        object: &Value,
+    ) -> Result<bool, WriteError> {
+        let is_named = object["spec"]["source"]["volumeSnapshotContentName"].is_string();
+        Ok(is_named || self.content_of(key, uid, None).await?.is_some())
+    }
+
     /// Binds a VolumeSnapshot that had this `uid` to its content. Returns false if it must not be
     /// created, because it would take a new snapshot of different data under the old name.
     pub async fn bind_snapshot(
@@ -190,14 +216,7 @@ impl ObjectWriter<'_> {
         }
         let source = &body["spec"]["source"];
         let named = source["volumeSnapshotContentName"].as_str().map(str::to_owned);
-        let mut found = None;
-        for max_age in [MAX_AGE, MAX_AGE_ON_MISS] {
-            let listed = self.contents.list(self.client, max_age).await?.unwrap_or_default();
-            found = content_for(&listed, self.site_id, uid, key, named.as_deref()).cloned();
-            if found.is_some() {
-                break;
-            }
-        }
+        let found = self.content_of(key, uid, named.as_deref()).await?;
         let Some(content) = &found else {
             *notice = named.map(|content| {
                 format!(

@@ -23,6 +23,8 @@ use self::world::{Step, World};
 
 const STEPS: usize = 12;
 const MAX_FAILURES: usize = 20;
+/// Their histories reach cases that the first 2,000 do not.
+const RARE_SEEDS: &[u64] = &[63386, 64737, 93113, 136517, 136944, 154052, 161069, 181407];
 
 fn play(steps: &[Step]) -> Result<World, String> {
     let mut world = World::new();
@@ -83,4 +85,10 @@ fn undos_in_any_order_give_the_state_without_the_undone_actions() {
     assert_eq!(failed, [0; 0], "these seeds fail");
     eprintln!("The oracle has judged {judged} undone objects, and had no answer for {ambiguous}.");
     assert!(judged > 3 * ambiguous);
+}
+
+#[test]
+fn the_rarest_histories_pass() {
+    let failed = RARE_SEEDS.iter().filter_map(|seed| play_seed(*seed).err());
+    assert_eq!(Vec::from_iter(failed).join("\n\n"), "");
 }

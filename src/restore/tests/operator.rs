@@ -11,7 +11,7 @@ use super::recovery::{Recovery, Writes};
 use crate::cluster::objects::key::ObjectKey;
 use crate::journal::details::Writer;
 use crate::journal::facts::{Entries, Instance, Origin, Version};
-use crate::journal::reversals::{Hidden, Reversal, hidden_by};
+use crate::journal::reversals::{Reversal, hidden_by};
 use crate::journal::timeline::entries::{Entry, find, group};
 use crate::journal::timeline::event::events_of;
 use crate::kinds::{ObjectSelector, Time};
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Also returns the start of the earliest undo that it has read.
-    fn hidden(&self, site: &str, mut since: Time) -> (Hidden, Time) {
+    fn reversals(&self, site: &str, mut since: Time) -> (Vec<Reversal>, Time) {
         let mut all = vec![];
         for stored in self.reversals.iter().rev().filter(|it| it.site == site) {
             if stored.time >= since {
@@ -81,13 +81,16 @@ impl Cluster {
                 all.insert(0, stored.reversal.clone());
             }
         }
-        (hidden_by(&all), since)
+        (all, since)
     }
 
     pub fn timeline(&self) -> Vec<Entry> {
         group(SITES.map(|site| {
             let journal = Vec::from_iter(self.journal_of(site).cloned());
-            (Arc::new(identity(site)), events_of(&journal, &self.hidden(site, at(0)).0, |_| true))
+            (
+                Arc::new(identity(site)),
+                events_of(&journal, &hidden_by(&self.reversals(site, at(0)).0), |_| true),
+            )
         }))
     }
 
@@ -102,8 +105,8 @@ impl Cluster {
         versions.extend(others.into_iter().filter(|it| it.seen >= since).cloned());
 
         let mut recorded = Recorded::of(Entries { versions, gaps: vec![] }, since);
-        let (hidden, start) = self.hidden(site, since);
-        recorded.hidden = hidden;
+        let (reversals, start) = self.reversals(site, since);
+        recorded.set_reversals(&reversals);
         let keys = BTreeSet::from_iter(
             recorded.versions.keys().chain(deleted.iter().map(|it| &it.key)).cloned(),
         );

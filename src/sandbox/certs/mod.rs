@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData as _,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -41,7 +41,7 @@ pub struct Authority {
 impl Authority {
     /// Creates a CA.
     pub fn new(common_name: &str) -> Result<Self> {
-        let key = KeyPair::generate().context("cannot generate a key")?;
+        let key = new_key()?;
         let params = Self::params(common_name)?;
         let certificate = params.self_signed(&key).context("cannot sign the CA certificate")?.pem();
         Ok(Self {
@@ -94,7 +94,7 @@ impl Authority {
     /// Issues a client certificate. The API server treats the common name as the user and each
     /// organization as a group.
     pub fn client(&self, user: &str, groups: &[&str]) -> Result<Identity> {
-        let key = KeyPair::generate().context("cannot generate a key")?;
+        let key = new_key()?;
         let certificate = der::client(
             &self.common_name,
             self.issuer.key(),
@@ -109,7 +109,7 @@ impl Authority {
     fn sign(&self, mut params: CertificateParams) -> Result<Identity> {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().context("cannot generate a key")?;
+        let key = new_key()?;
         let certificate =
             params.signed_by(&key, &self.issuer).context("cannot sign the certificate")?;
         Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
@@ -118,8 +118,12 @@ impl Authority {
 
 /// Generates the private and public key, as PEM, for signing ServiceAccount tokens.
 pub fn key_pair() -> Result<(String, String)> {
-    let key = KeyPair::generate().context("cannot generate a key")?;
+    let key = new_key()?;
     Ok((key.serialize_pem(), key.public_key_pem()))
+}
+
+fn new_key() -> Result<KeyPair> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).context("cannot generate a key")
 }
 
 /// Writes a file that only its owner may read.

@@ -131,7 +131,8 @@ impl Layer {
                 self.add_in_place(&dir.join(name))?;
             }
         }
-        Ok(())
+        // The loader finds a library outside its own directories, such as that of a newer GCC, only through its cache.
+        self.add_in_place(Path::new("/etc/ld.so.cache"))
     }
 
     fn add_busybox(&mut self, parts: &Path) -> Result<()> {

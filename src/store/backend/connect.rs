@@ -123,11 +123,16 @@ fn connect_with(
         ObjectStoreScheme::Local => local(url),
         ObjectStoreScheme::AmazonS3 => cloud!(AmazonS3Builder, "AWS_", s3_defaults),
         ObjectStoreScheme::GoogleCloudStorage => {
-            cloud!(GoogleCloudStorageBuilder, "GOOGLE_", identity)
+            cloud!(GoogleCloudStorageBuilder, "GOOGLE_", gcs_defaults)
         }
         ObjectStoreScheme::MicrosoftAzure => cloud!(MicrosoftAzureBuilder, "AZURE_", identity),
         _ => Err(bad(text, unknown(url))),
     }
+}
+
+/// Batches of deletions use the JSON API, which nothing else needs and no test covers.
+fn gcs_defaults(builder: GoogleCloudStorageBuilder) -> GoogleCloudStorageBuilder {
+    builder.with_disable_bulk_delete(true)
 }
 
 /// Enables checksums by default, because buckets with Object Lock require one on every upload.

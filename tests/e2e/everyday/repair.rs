@@ -168,11 +168,11 @@ async fn previews_and_reverts_without_surprises() {
     let between =
         office.json("oncall", &format!("diff acme --backup {good} --to {before} --object secret"));
     assert_eq!(between["objects"].as_array().map(Vec::len), Some(1), "{between:#}");
-    // A repeat has nothing left to do, but a damage that the newest backup has needs an earlier one.
+    // A repeat has nothing left to do, but damage that a backup has too needs an earlier one.
     office.run("oncall", "restore site site-4711 --object secret/payment --revert", 0, &[]);
     office.run(
         "oncall",
-        "restore site site-4711 --object configmap/flags --revert",
+        &format!("restore backup/{before} --object configmap/flags --revert"),
         3,
         &["match backup", "--at"],
     );

@@ -174,7 +174,8 @@ pub fn successor(later: &[&Version], hidden: &Hidden) -> usize {
         later.windows(2).enumerate().filter(|(_, it)| it[0].origin == Origin::Deletion)
     {
         match (pair[0].is_by_reprieve(), pair[1].is_by_reprieve()) {
-            (false, true) if hidden.contains_key(&event_hash(later[first])) => {}
+            (false, true) if hidden.get(&event_hash(later[first])) >= Some(&pair[1].position()) => {
+            }
             (false, false)
                 if [later[first], pair[0]]
                     .iter()

@@ -123,9 +123,17 @@ fn existence<'a>(facts: &Facts<'a>, decision: &mut Decision<'a>) -> Option<Wante
                 .iter()
                 .rfind(|it| is_deletion(it) && !it.is_by_reprieve())
                 .map(|it| it.position());
-            decision.hidden.extend(
-                deletion.filter(|it| *it > first.position()).map(|it| (event_hash(first), it)),
-            );
+            // An object that a Restore has brought back since is removed too.
+            let returned = facts
+                .events
+                .iter()
+                .rfind(|it| it.origin == Origin::Creation)
+                .filter(|_| facts.live.is_some());
+            let known = facts.hidden.get(&event_hash(first)).copied();
+            let last = deletion.max(returned.map(|it| it.position())).max(known);
+            if deletion > Some(first.position()) {
+                decision.hidden.extend(last.map(|it| (event_hash(first), it)));
+            }
         }
         if obstacle.is_none() && facts.live.is_some() {
             return Some(Wanted::Absent);

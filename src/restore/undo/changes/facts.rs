@@ -18,6 +18,8 @@ pub struct Facts<'a> {
     /// Oldest first. See [`in_order`].
     pub events: Vec<&'a Version>,
     pub hidden: &'a Hidden,
+    /// The Restores that have added to `hidden`.
+    pub undos: &'a HashSet<String>,
     /// The version that the undo of deletions has chosen. It is among `events`.
     pub deleted: Option<&'a Version>,
     pub live: Option<Live>,

@@ -127,6 +127,7 @@ impl<'a> Planner<'_, 'a> {
             since: self.scope.since,
             events: in_order(deleted.into_iter().chain(deletions).chain(written)),
             hidden: &self.recorded.hidden,
+            undos: &self.recorded.undos,
             deleted,
             live: None,
             busy_since: self.recorded.busy.get(key).map(|it| it.seen),

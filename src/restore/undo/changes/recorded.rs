@@ -7,7 +7,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Entries, Version};
 use crate::journal::read::{Events, Journal, Query};
-use crate::journal::reversals::{Hidden, hidden_by};
+use crate::journal::reversals::{Hidden, Reversal, hidden_by};
 use crate::kinds::{Site, Time};
 use crate::restore::undo::fleet::Undo;
 use crate::store::StoreError;
@@ -17,6 +17,8 @@ pub struct Recorded {
     /// The changes, creations and Reprieve's removals. It also has the earlier events that `hidden` may concern.
     pub versions: BTreeMap<ObjectKey, Vec<Version>>,
     pub hidden: Hidden,
+    /// The Restores that have added to `hidden`.
+    pub undos: HashSet<String>,
     /// The last version of each busy object before the journal first paused for it.
     pub busy: BTreeMap<ObjectKey, Version>,
     /// These include the gaps after the period.
@@ -44,6 +46,11 @@ impl Recorded {
         all
     }
 
+    pub fn set_reversals(&mut self, all: &[Reversal]) {
+        self.hidden = hidden_by(all);
+        self.undos = all.iter().map(|it| it.restore.clone()).collect();
+    }
+
     /// Reads which events are undone already, and the history since the first of them.
     pub async fn add_undone(
         &mut self,
@@ -53,7 +60,7 @@ impl Recorded {
         deleted: &[Version],
     ) -> Result<(), StoreError> {
         let reversals = journal.reversals(since, &mut self.gaps).await?;
-        self.hidden = hidden_by(&reversals);
+        self.set_reversals(&reversals);
         let Some(start) = reversals.iter().map(|it| it.since).min().filter(|it| *it < since) else {
             return Ok(());
         };

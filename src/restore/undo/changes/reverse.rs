@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::facts::{Bodies, Facts, is_deletion};
 use crate::cluster::objects::managers::{created_by_us, entries, has_written_since};
 use crate::cluster::objects::routine::changes::Content;
-use crate::cluster::objects::routine::fields::{self, Overwritten};
+use crate::cluster::objects::routine::fields::{self, ChangedField, Overwritten};
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::restore::action::decide::is_wrong_stand_in;
 
@@ -65,7 +65,13 @@ pub fn reverse(facts: &Facts<'_>, bodies: &Bodies) -> Option<Reversed> {
 
         let previous = write.needs_consent.then(|| Content::of(&result.object));
         let object = &mut result.object;
-        write.corrected.iter().for_each(|after| _ = fields::revert(&write.before, after, object));
+        if let Some(corrected) = &write.corrected
+            && !fields::changed(&write.after, corrected)
+                .iter()
+                .any(|it| is_later_work(facts, write.event, it))
+        {
+            fields::revert(&write.before, corrected, object);
+        }
         result.kept.extend(fields::revert(&write.before, &write.after, object));
         object["metadata"]["managedFields"] = managers(&write.before, &write.after, object);
         result.is_stand_in |= previous.is_some_and(|it| it != Content::of(object));
@@ -152,6 +158,26 @@ fn without_undone<'a>(facts: &Facts<'_>, write: Write<'a>, earlier: &[Write<'_>]
         }
     }
     Write { before, corrected: (after != write.after).then_some(after), ..write }
+}
+
+/// Whether a field has its corrected value from somebody's own write after `event`, and not from an undo.
+fn is_later_work(facts: &Facts<'_>, event: &Version, corrected: &ChangedField) -> bool {
+    let later = facts.events.iter().filter(|it| it.position() > event.position());
+    let mut in_force: Vec<(&Version, &ChangedField)> = vec![];
+    for event in later.filter(|it| !facts.was_reversed(it, it)) {
+        let Some(field) = event.details.fields.iter().find(|it| it.path == corrected.path) else {
+            continue;
+        };
+        let takes_back =
+            |last: &mut (_, &ChangedField)| event.is_by_reprieve() && last.1.before == field.after;
+        if in_force.pop_if(takes_back).is_none() {
+            in_force.push((event, field));
+        }
+    }
+
+    in_force.iter().rfind(|it| it.1.after == corrected.after).is_some_and(|(event, _)| {
+        event.details.writer.restore().is_none_or(|it| !facts.undos.contains(it))
+    })
 }
 
 /// Those that have written again keep their fields, and the others get back what they had before.

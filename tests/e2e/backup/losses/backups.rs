@@ -163,7 +163,7 @@ fn holds_the_backup_after_an_incomplete_restore(fixture: &Fixture) {
     );
     define_databases(fixture);
     expect_entry(
-        &fixture.restore("half-2", "site site-half", 0),
+        &fixture.restore("half-2", "site site-half --accept-data-loss", 0),
         "notices",
         "FromEarlierBackup",
         &["orders"],

@@ -77,9 +77,12 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
 
     office.run("lawyer", "legal-hold bolt --reason=case", 0, &[]);
     let housekeeper = Housekeeper::new(&office.sandbox).await;
-    for (days, expected) in [(6, [2, 5]), (8, [0, 5])] {
+    let [_, held] = files();
+    assert!(held.len() >= 4, "{held:?}");
+    for (days, expected) in [(6, 2), (8, 0)] {
         housekeeper.run_after_days(days).await;
-        assert_eq!(files().map(|it| it.len()), expected, "after {days} days");
+        assert_eq!(files()[0].len(), expected, "after {days} days");
+        assert!(held.iter().all(|it| files()[1].contains(it)), "after {days} days");
     }
     assert_eq!(office.stored("sites/site-1/bin"), [""; 0], "the creations expire too");
 }

@@ -129,7 +129,10 @@ async fn a_plan_for_a_terminating_namespace_covers_the_data_of_its_pvcs() {
         office.kubectl(&format!("patch pvc {name} -n acme --type=merge -p {patch}"));
     };
     set_finalizers(json!(["example.com/slow"]));
-    office.kubectl("delete namespace acme --wait=false");
+    office.kubectl("delete validatingadmissionpolicybinding -l app.kubernetes.io/part-of=reprieve");
+    office.admin.wait_until("site acme", "no guard", |_| {
+        office.admin.kubectl("delete namespace acme --wait=false").ok
+    });
     office.admin.wait_until(&format!("pvc {name} -n acme"), "its deletion", |it| {
         it["metadata"]["deletionTimestamp"].is_string()
     });

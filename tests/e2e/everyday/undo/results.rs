@@ -34,7 +34,7 @@ async fn a_tenant_that_stays_down_fails_every_recovery_but_that_of_named_objects
     let output =
         PluginUser(office.kubeconfig("oncall")).output(&["undo", &first, "--yes", "-ojson"]);
     let restore: Value = serde_json::from_slice(&output.stdout).expect("a Restore");
-    expect_condition(&restore, "Succeeded", &["False", "still down"]);
+    expect_condition(&restore, "Succeeded", &["False", "shop"]);
     assert_eq!(output.status.code(), Some(3));
 
     office.run("oncall", "restore site site-1 --object=configmap/second", 0, &["down", "verified"]);

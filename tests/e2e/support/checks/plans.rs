@@ -196,13 +196,14 @@ impl Row {
             && write.resource.starts_with(kind.trim_end_matches('y'))
     }
 
-    /// A workload that is written may lose its outdated Pods.
+    /// A workload that is written may lose its outdated Pods, and a created object brings back what it owned.
     fn covers(&self, write: &AuditRecord) -> bool {
-        let is_its_pod = write.resource == "pods"
-            && write.is_delete()
-            && self.namespace == write.namespace
-            && self.outcome != "Create"
-            && write.name.starts_with(&format!("{}-", self.name));
-        is_its_pod || self.is_about(write)
+        let is_implied = match self.outcome.as_str() {
+            "Create" => write.verb == "create",
+            _ => write.resource == "pods" && write.is_delete(),
+        };
+        let is_its =
+            self.namespace == write.namespace && write.name.starts_with(&format!("{}-", self.name));
+        is_implied && is_its || self.is_about(write)
     }
 }
