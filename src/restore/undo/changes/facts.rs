@@ -18,7 +18,7 @@ pub struct Facts<'a> {
     /// Oldest first. See [`in_order`].
     pub events: Vec<&'a Version>,
     pub hidden: &'a Hidden,
-    /// The Restores that have added to `hidden`.
+    /// The Restores that have added to `hidden`, other than the undos of Restores.
     pub undos: &'a HashSet<String>,
     /// The version that the undo of deletions has chosen. It is among `events`.
     pub deleted: Option<&'a Version>,

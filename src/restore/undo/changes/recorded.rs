@@ -17,7 +17,7 @@ pub struct Recorded {
     /// The changes, creations and Reprieve's removals. It also has the earlier events that `hidden` may concern.
     pub versions: BTreeMap<ObjectKey, Vec<Version>>,
     pub hidden: Hidden,
-    /// The Restores that have added to `hidden`.
+    /// The Restores that have added to `hidden`, other than the undos of Restores.
     pub undos: HashSet<String>,
     /// The last version of each busy object before the journal first paused for it.
     pub busy: BTreeMap<ObjectKey, Version>,
@@ -48,7 +48,8 @@ impl Recorded {
 
     pub fn set_reversals(&mut self, all: &[Reversal]) {
         self.hidden = hidden_by(all);
-        self.undos = all.iter().map(|it| it.restore.clone()).collect();
+        self.undos =
+            all.iter().filter(|it| it.takes_back.is_empty()).map(|it| it.restore.clone()).collect();
     }
 
     /// Reads which events are undone already, and the history since the first of them.

@@ -162,22 +162,26 @@ fn without_undone<'a>(facts: &Facts<'_>, write: Write<'a>, earlier: &[Write<'_>]
 
 /// Whether a field has its corrected value from somebody's own write after `event`, and not from an undo.
 fn is_later_work(facts: &Facts<'_>, event: &Version, corrected: &ChangedField) -> bool {
+    let is_undo =
+        |it: &Version| it.details.writer.restore().is_some_and(|it| facts.undos.contains(it));
     let later = facts.events.iter().filter(|it| it.position() > event.position());
+
     let mut in_force: Vec<(&Version, &ChangedField)> = vec![];
+    let mut taken_back: Vec<(&Version, &ChangedField)> = vec![];
     for event in later.filter(|it| !facts.was_reversed(it, it)) {
         let Some(field) = event.details.fields.iter().find(|it| it.path == corrected.path) else {
             continue;
         };
-        let takes_back =
-            |last: &mut (_, &ChangedField)| event.is_by_reprieve() && last.1.before == field.after;
-        if in_force.pop_if(takes_back).is_none() {
+        if !event.is_by_reprieve() {
             in_force.push((event, field));
+        } else if let Some(undone) = in_force.pop_if(|it| it.1.before == field.after) {
+            taken_back.push(undone);
+        } else {
+            let redone = taken_back.pop_if(|it| it.1.after == field.after && !is_undo(event));
+            in_force.push(redone.unwrap_or((event, field)));
         }
     }
-
-    in_force.iter().rfind(|it| it.1.after == corrected.after).is_some_and(|(event, _)| {
-        event.details.writer.restore().is_none_or(|it| !facts.undos.contains(it))
-    })
+    in_force.iter().rfind(|it| it.1.after == corrected.after).is_some_and(|it| !is_undo(it.0))
 }
 
 /// Those that have written again keep their fields, and the others get back what they had before.
