@@ -11,11 +11,12 @@ use super::{Cluster, elements, text};
 use crate::plugin::PluginUser;
 
 /// The reasons of the failures that only a run can find. A plan warns of `ExternalData`.
-const UNFORESEEABLE: [&str; 7] = [
+const UNFORESEEABLE: [&str; 8] = [
     "CancelledByUser",
     "ExternalData",
     "FilesLost",
     "HookFailed",
+    "NotRecreated",
     "TenantDown",
     "VolumeUnconfirmed",
     "WaitingForReady",
@@ -88,7 +89,10 @@ impl Planned {
             let mut all =
                 self.earlier.iter().filter(|it| by_anybody && it.is_carried_out()).chain(&writes);
             row.kind == "Pod" && !by_anybody
-                || all.any(|it| row.is_about(it) && (by_anybody || it.user.name == OPERATOR_USER))
+                || all.any(|it| match by_anybody {
+                    true => row.is_about(it),
+                    false => row.covers(it) && it.user.name == OPERATOR_USER,
+                })
         };
         let undone = Vec::from_iter(rows.iter().filter(|row| !is_done(row)));
         assert!(code != 0 || undone.is_empty(), "nothing has written {undone:#?}\n{output}");
@@ -196,14 +200,15 @@ impl Row {
             && write.resource.starts_with(kind.trim_end_matches('y'))
     }
 
-    /// A workload that is written may lose its outdated Pods, and a created object brings back what it owned.
+    /// A created object brings back what it owned, and a workload that is written or stopped takes that along.
     fn covers(&self, write: &AuditRecord) -> bool {
         let is_implied = match self.outcome.as_str() {
             "Create" => write.verb == "create",
+            "Restart" => ["deployments", "pods", "replicasets", "statefulsets"]
+                .contains(&write.resource.as_str()),
             _ => write.resource == "pods" && write.is_delete(),
         };
-        let is_its =
-            self.namespace == write.namespace && write.name.starts_with(&format!("{}-", self.name));
+        let is_its = self.namespace == write.namespace && write.name.contains(&self.name);
         is_implied && is_its || self.is_about(write)
     }
 }
