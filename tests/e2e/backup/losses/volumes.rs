@@ -227,7 +227,7 @@ fn lets_a_hook_fill_an_empty_volume(scenario: &Scenario) {
         fixture.patch(
             "site",
             "acme",
-            &json!({"spec": {"claims": null, "hooks": {"afterRestore": [hook]}}}),
+            &json!({"spec": {"claims": [{"name": "data-*", "content": "FilledByHook"}], "hooks": {"afterRestore": [hook]}}}),
         );
     };
     let jobs = || elements(&fixture.get("jobs -n acme")["items"]).to_vec();
