@@ -212,5 +212,11 @@ async fn a_revert_needs_no_hook_or_snapshot_and_passes_undamaged_sites() {
     let revert = "restore site site-1 site-2 --object secret/db --revert";
     office.run("oncall", revert, 0, &["2 of 2 sites", "bolt: the named objects match"]);
     assert_eq!(password(), good);
-    office.run("oncall", revert, 3, &["2 failed", "--at"]);
+    office.run("oncall", revert, 0, &[]);
+    office.run(
+        "oncall",
+        "restore site site-2 --object secret/db --revert",
+        3,
+        &["1 failed", "--at"],
+    );
 }

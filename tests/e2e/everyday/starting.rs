@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::Office;
-use crate::support::user::condition;
+use crate::restore::new_cluster::ended;
+use crate::support::user::{condition, expect_condition};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
@@ -20,8 +21,9 @@ async fn a_restore_waits_a_while_for_a_workload_that_was_starting() {
             condition(it, "Reconciling").contains(&format!("/{site}/{workload}"))
         });
     };
-    let expect_success = |site: &str, ready: Option<i64>| {
-        kubectl(format!("wait --for=condition=Succeeded restore/{site}"));
+    let expect_end = |site: &str, ready: Option<i64>| {
+        let ending = if ready.is_some() { "True" } else { "still down" };
+        expect_condition(&ended(&office.admin, site), "Succeeded", &[ending]);
         let web = office.admin.get(&format!("deployment web -n {site}"));
         assert_eq!(web["status"]["readyReplicas"].as_i64(), ready, "{web}");
         assert_eq!(office.admin.get(&format!("controllerrevision owned -n {site}"))["revision"], 7);
@@ -50,7 +52,7 @@ async fn a_restore_waits_a_while_for_a_workload_that_was_starting() {
         office.run("oncall", &restore, 0, &[]);
         expect_wait(site, awaited);
     }
-    expect_success("broken", None);
+    expect_end("broken", None);
 
     // The wait for the database has lasted longer than the wait for a starting workload may.
     for workload in ["db", "web"] {
@@ -59,7 +61,7 @@ async fn a_restore_waits_a_while_for_a_workload_that_was_starting() {
         // A change ends the ReplicaSet's backoff.
         kubectl(format!("annotate replicasets -n slow -l app={workload} example.com/retry=now"));
     }
-    expect_success("slow", Some(1));
+    expect_end("slow", Some(1));
 }
 
 /// Creates an object that the restore brings back just before its wait, because no controller does.

@@ -107,11 +107,8 @@ async fn rows_come_back_after_drop_table() {
     assert_eq!(condition(&stage.back_up("acme", "after"), "LossDetected"), "absent");
 
     step("the undo brings back the damaged volume with its newer rows");
-    let name = output
-        .split("--undo ")
-        .nth(1)
-        .and_then(|rest| rest.split_whitespace().next())
-        .expect("a name");
+    let name =
+        output.split("--undo ").nth(1).and_then(|rest| rest.split('`').next()).expect("a name");
     let rolled_back = acme.volume();
     assert!(is_recorded_as_replaced(&stage, &damaged.0).await);
     restorer.expect_run(&["rollback", "--undo", name, "--yes"], 0, &["RolledBack", &rolled_back.0]);

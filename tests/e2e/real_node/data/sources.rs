@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{WITH_DATA, store_only};
+use crate::plugin::printed_commands;
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{
     claim, create_files, create_static_volume, in_files, mount, scale_files,
@@ -58,8 +59,7 @@ async fn a_running_site_gets_its_data_back_from_the_store() {
         condition(live, "Ready").contains("False ClaimTerminating")
     });
     let advice = condition(&site, "Ready");
-    let (_, advice) = advice.split_once("kubectl reprieve ").expect("a command");
-    restorer.expect_line(&format!("{advice} --yes"), 0, &["RolledBack"]);
+    restorer.expect_line(&printed_commands(&advice)[0], 0, &["RolledBack"]);
     assert_eq!(stage.volume_of("acme", "files"), current);
     assert_eq!(in_files(&stage, "acme", "cat /files/later"), "later");
     admin.wait_until("site acme", "ready", |live| condition(live, "Ready").starts_with("True"));
@@ -168,12 +168,7 @@ async fn a_controller_gets_a_newer_volume_only_after_it_is_saved() {
 
     step("the advice brings back what the controller has overwritten");
     in_files(&stage, "acme", "echo rewound > /files/text");
-    let (_, advice) = output.split_once("run: kubectl reprieve ").expect("a command");
-    restorer.expect_line(
-        &format!("{} --yes", advice.lines().next().expect("a line")),
-        0,
-        &["RolledBack"],
-    );
+    restorer.expect_line(&printed_commands(&output)[0], 0, &["RolledBack"]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "survivor");
 }
 
@@ -202,8 +197,7 @@ async fn one_command_keeps_the_terminating_pvcs_of_all_replicas() {
     let one = "rollback site-acme --claim acme/data-db-0 --from=volume --yes";
     restorer.expect_line(one, 3, &["terminating PVC acme/data-db-1"]);
     let advice = condition(&site, "Ready");
-    let (_, advice) = advice.split_once("kubectl reprieve ").expect("a command");
-    restorer.expect_line(&format!("{advice} --yes"), 0, &["RolledBack"]);
+    restorer.expect_line(&printed_commands(&advice)[0], 0, &["RolledBack"]);
     assert_eq!(volumes(), before);
     assert!(before.iter().all(|(_, handle)| stage.stored("volumes").contains(handle)));
 }
