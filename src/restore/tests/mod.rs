@@ -24,7 +24,8 @@ use self::world::{Step, World};
 const STEPS: usize = 12;
 const MAX_FAILURES: usize = 20;
 /// Their histories reach cases that the first 2,000 do not.
-const RARE_SEEDS: &[u64] = &[63386, 64737, 93113, 136517, 136944, 154052, 161069, 181407];
+const RARE_SEEDS: &[u64] =
+    &[63386, 64737, 93113, 121426, 124554, 136517, 136944, 154052, 161069, 181407];
 
 fn play(steps: &[Step]) -> Result<World, String> {
     let mut world = World::new();

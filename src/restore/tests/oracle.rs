@@ -114,8 +114,10 @@ impl Oracle {
                     }
                     Act::Create(_) if is_returning => {
                         other.is_stand_in |= !other.is_undone;
-                        let is_first =
-                            other.is_stand_in && mistakes.iter().all(|it| !it.is_stand_in);
+                        // The values of a removed object are no mistake in a later one.
+                        mistakes.retain(|it| it.is_stand_in || !other.is_stand_in);
+                        let is_first = mistakes.is_empty()
+                            || other.is_stand_in && mistakes.iter().all(|it| !it.is_stand_in);
                         mistakes.extend((is_first || !other.is_undone).then(|| other.clone()));
                         other.is_undone = true;
                     }

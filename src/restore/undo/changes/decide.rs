@@ -124,11 +124,12 @@ fn existence<'a>(facts: &Facts<'a>, decision: &mut Decision<'a>) -> Option<Wante
                 .rfind(|it| is_deletion(it) && !it.is_by_reprieve())
                 .map(|it| it.position());
             // An object that a Restore has brought back since is removed too.
-            let returned = facts
-                .events
-                .iter()
-                .rfind(|it| it.origin == Origin::Creation)
-                .filter(|_| facts.live.is_some());
+            let is_return = |it: &&&Version| {
+                Some(it.position()) > deletion
+                    && it.origin == Origin::Creation
+                    && it.is_by_reprieve()
+            };
+            let returned = facts.events.iter().find(is_return).filter(|_| facts.live.is_some());
             let known = facts.hidden.get(&event_hash(first)).copied();
             let last = deletion.max(returned.map(|it| it.position())).max(known);
             if deletion > Some(first.position()) {
