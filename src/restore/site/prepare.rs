@@ -26,7 +26,7 @@ const REPEAT_SECONDS: i64 = 86_400;
 
 /// What an intact Site has of a backup that it lacks no object of.
 struct Complete {
-    changed: Vec<String>,
+    changed: Vec<ObjectKey>,
     /// Whether an earlier Restore has brought some of the selected objects back.
     is_restored: bool,
 }
@@ -385,7 +385,7 @@ impl RestoreContext {
             return Ok(None);
         }
         let changed = seen.iter().filter(|(key, it)| !it.same && !plan.index.is_revision(key));
-        let mut changed: Vec<String> = changed.map(|(key, _)| key.to_string()).collect();
+        let mut changed = Vec::from_iter(changed.map(|(key, _)| key.clone()));
         changed.sort();
         let is_restored = seen.iter().any(|(key, it)| it.is_restored && !key.is_pvc());
         Ok(Some(Complete { changed, is_restored }))
@@ -424,7 +424,9 @@ impl RestoreContext {
         if live.status.as_ref().is_none_or(|status| status.missing_volumes.is_empty()) {
             let is_done =
                 if self.is_partial() { *is_restored } else { self.is_repeated(job, live) };
-            if is_done && changed.is_empty() && problems.is_empty() {
+            // A restored PVC can have another volume, and `problems` judges its data.
+            let is_same = changed.iter().all(ObjectKey::is_pvc);
+            if is_done && is_same && problems.is_empty() {
                 return Ok(Some(unchanged(job, live, plan.total())));
             }
 
@@ -433,7 +435,7 @@ impl RestoreContext {
                 _ => format!(
                     "; different from the backup: {}; to overwrite an object, name it in spec.include (--object) \
                      and set spec.revert (--revert)",
-                    listed(changed, 5)
+                    listed(&Vec::from_iter(changed.iter().map(ToString::to_string)), 5)
                 ),
             };
             let data = self.advise_rollback(job, claims, &problems).await?;

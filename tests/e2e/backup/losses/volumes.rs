@@ -254,7 +254,7 @@ fn lets_a_hook_fill_an_empty_volume(scenario: &Scenario) {
 
     // Neither a repeated Restore nor a single-object Restore may load the dump into the running
     // database.
-    fixture.restore("repeated", "site site-acme", 0);
+    expect_entry(&fixture.restore("repeated", "site site-acme", 3), "failures", "SiteLives", &[]);
     fixture.kubectl("delete secret s0 -n acme");
     fixture.restore("one-object", "site site-acme --object Secret/s0", 0);
     assert_eq!(jobs().len(), 1);

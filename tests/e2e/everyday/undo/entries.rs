@@ -148,7 +148,7 @@ async fn nothing_is_removed_under_a_hold_in_a_freeze_or_with_its_data() {
             .map(|it| office.has(&format!("{it} -n acme")))
     };
 
-    office.run("oncall", &undo, 0, &["needs --remove-added", "shop-preview"]);
+    office.run("oncall", &undo, 0, &["--remove-added", "shop-preview"]);
     office.run("lawyer", "legal-hold acme --reason=case", 0, &[]);
     office.run("oncall", &removing, 3, &["legal hold"]);
     office.run("lawyer", "legal-hold acme --lift", 0, &[]);

@@ -25,7 +25,11 @@ async fn undo_swaps_taken_pvcs_and_names_what_it_cannot_undo() {
         .expect_ok();
     office.admin.wait_until("sts db -n bolt", "ready", |it| it["status"]["readyReplicas"] == 1);
 
-    run("--dry-run", 0, &["second is kept", "StatefulSet/acme/db is restarted", "Secret/bolt/db"]);
+    run(
+        "--dry-run",
+        0,
+        &["second is kept", "restart StatefulSet db", "revert PVC data-db-0, Secret db"],
+    );
     run("--yes", 0, &["Secret bolt/db", "has the previous version", "kept in second"]);
     assert_eq!(databases(), before);
     run("--yes", 0, &["2 of 2 sites"]);
@@ -65,12 +69,7 @@ async fn a_refusal_affects_only_its_own_workload() {
 
     let undo = undo_from_now();
     office.kubectl("delete pvc,secret --all -n acme --wait=false");
-    office.run(
-        "oncall",
-        &format!("{undo} --dry-run"),
-        3,
-        &["Pod debug", "StatefulSet/acme/db is restarted"],
-    );
+    office.run("oncall", &format!("{undo} --dry-run"), 3, &["Pod debug", "restart StatefulSet db"]);
     office.run("oncall", &format!("{undo} --yes"), 3, &["acme/notes", "Pod debug"]);
     assert_eq!(office.database("acme"), before);
 

@@ -37,8 +37,7 @@ async fn earlier_deletions_stay_and_the_printed_command_gives_the_last_version()
     office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
     office.restart_operator().await;
 
-    let output = office.run("oncall", &format!("{undo} --yes"), 0, &["could not resume"]);
+    office.run("oncall", &format!("{undo} --yes"), 0, &["could not resume", "acme/contractor"]);
     assert!(office.has("secret db -n acme"));
     assert!(!office.admin.kubectl("auth can-i get secrets -n acme --as=contractor").ok);
-    assert!(output.contains("acme/contractor"), "{output}");
 }

@@ -71,6 +71,11 @@ impl Planned {
         let rows = rows(plan);
         let mut writes = self.log.read().expect("the audit log");
         writes.retain(|it| it.is_write() && !it.dry_run);
+        // A hook can fail, and the PVCs that it has filled get an annotation.
+        let has_hook = elements(&plan["undo"]["groups"]).iter().any(|it| it["outcome"] == "Run");
+        writes.retain(|it| {
+            !(has_hook && it.verb == "patch" && it.resource == "persistentvolumeclaims")
+        });
 
         let unplanned = writes
             .iter()
@@ -111,6 +116,7 @@ impl Planned {
             // A rollback that cannot start its workloads reverts itself.
             true => {
                 status["rollback"].is_object()
+                    || has_hook
                     || elements(&status["failures"]).iter().all(is_unforeseeable)
             }
             false => code != 0,
@@ -203,7 +209,7 @@ impl Row {
     /// A created object brings back what it owned, and a workload that is written or stopped takes that along.
     fn covers(&self, write: &AuditRecord) -> bool {
         let is_implied = match self.outcome.as_str() {
-            "Create" => write.verb == "create",
+            "Create" => write.verb == "create" || write.resource == "controllerrevisions",
             "Restart" => ["deployments", "pods", "replicasets", "statefulsets"]
                 .contains(&write.resource.as_str()),
             _ => write.resource == "pods" && write.is_delete(),

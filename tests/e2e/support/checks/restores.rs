@@ -63,6 +63,10 @@ pub fn verified_sites(restore: &Value, sources: &Sources<'_>) -> Result<Vec<Rest
             all.len()
         )));
     }
+    // A Restore of the whole store also counts the Sites that an earlier one has brought back.
+    if restore["spec"]["source"]["store"].is_string() {
+        all.retain(|(_, result)| result["restoreUid"] == uid(restore));
+    }
     let mut restored = vec![];
     for (target, result) in sample(&all) {
         let location = match result["backup"]["location"].as_str() {
