@@ -191,7 +191,14 @@ fn list_steps(context: &RestoreContext, plan: &Plan, planned: &SitePlan, listed:
                 .warning(),
         );
     }
-    for (key, step) in planned.steps.iter().filter(|(key, _)| !is_adopted(key)) {
+    let is_only_state = |key: &ObjectKey| {
+        let action = planned.steps.get(key).map(|it| &it.action);
+        planned.swap.state.contains(key)
+            && action.is_none_or(|it| matches!(it, Action::Keep(..) | Action::Nothing))
+    };
+    for (key, step) in
+        planned.steps.iter().filter(|(key, _)| !is_adopted(key) && !is_only_state(key))
+    {
         listed.rows.push(row_of(context, plan, key, step));
     }
     let unchanged =
@@ -213,7 +220,7 @@ fn list_steps(context: &RestoreContext, plan: &Plan, planned: &SitePlan, listed:
             Row::new(key, Restart, "is stopped while its PVCs get their volumes").uncounted(),
         );
     }
-    for key in planned.swap.state.iter().filter(|it| !planned.steps.contains_key(it)) {
+    for key in planned.swap.state.iter().filter(|it| is_only_state(it)) {
         listed.rows.push(Row::new(key, Revert, "its state goes back with its volumes").uncounted());
     }
     for key in &planned.hooks {

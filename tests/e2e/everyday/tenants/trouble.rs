@@ -65,13 +65,14 @@ async fn a_lost_namespace_fails_only_its_own_objects() {
     let with_preview = undo_from_now();
     office.kubectl("delete namespace preview");
     let undo = undo_from_now();
+    // The tenant stays down without its namespace, so only a restore of named objects succeeds.
     for (damage, repair, code) in [
         (
             r#"patch secret db -n acme -p {"stringData":{"password":"bad"}}"#,
             format!("{undo} --changes"),
-            0,
+            3,
         ),
-        ("delete secret db -n acme", undo.clone(), 0),
+        ("delete secret db -n acme", undo.clone(), 3),
         ("delete secret db -n acme", format!("{with_preview} --object=secret"), 3),
         ("delete secret db -n acme", "restore site site-1 --object=secret/db".to_owned(), 0),
     ] {

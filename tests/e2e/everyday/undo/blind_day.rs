@@ -199,11 +199,12 @@ async fn play(seed: u64) {
         json!([healthy[healthy.len() - 1]])
     );
 
+    // An undo waits for the end of its tenant's alert.
+    alertmanager.fire_for(&alert, Duration::ZERO);
     for accident in accidents {
         let command = text(&accident["command"]).trim_start_matches("kubectl reprieve ");
         office.run("oncall", &format!("{command} --yes"), 0, &[]);
     }
-    alertmanager.fire_for(&alert, Duration::ZERO);
     office.await_states(&BTreeMap::new());
 
     let found = office.storefronts();

@@ -197,8 +197,8 @@ async fn what_cannot_be_changed_back_is_named_and_left() {
         "ConfigMap/acme/owned",
         "--exclude): ConfigMap/acme/busy",
         "again later: ConfigMap/acme/later (data.a)",
-        "later one): ConfigMap/acme/newer",
-        "no PVC or namespace: PersistentVolumeClaim/acme/data-db-0",
+        "later --since): ConfigMap/acme/newer",
+        "(edit them yourself): PersistentVolumeClaim/acme/data-db-0",
     ];
     office.run("oncall", &format!("{undo} {until}"), 3, &named);
     assert_eq!(left.map(|name| office.value(name)), ["bad", "bad", "fixed", "bad"]);

@@ -182,7 +182,7 @@ async fn declared_state_goes_back_behind_a_fence_and_only_with_its_volume() {
     office
         .admin
         .wait_until("endpoints primary -n acme", "no address", |it| it["subsets"].is_null());
-    office.run("oncall", &undo, 3, &["does not serve", "Service/acme/primary"]);
+    office.run("oncall", &undo, 3, &["still down", "Service primary"]);
 
     // A Restore that is removed by force cannot lift its own fence.
     office.kubectl("delete pvc data-db-0 -n acme --wait=false");

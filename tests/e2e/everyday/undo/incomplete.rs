@@ -30,7 +30,7 @@ async fn an_undo_fails_for_a_time_without_a_bin_or_a_backup() {
     office.run("oncall", &format!("{undo} --site=acme"), 0, &["Backups are used instead"]);
     office.run("oncall", &undo, 3, &["bolt", "may stay lost", "did not cover that time"]);
     let objects = "--object=secret/db --object=secret/typo";
-    office.run("oncall", &format!("{undo} {objects}"), 3, &["secret/typo matches no deletion"]);
+    office.run("oncall", &format!("{undo} {objects}"), 3, &[r#"name "typo" matches no deletion"#]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     office.run("oncall", "undo", 2, &["--since"]);
     office.run("oncall", "undo --yes", 2, &["--since"]);
     office.run("oncall", "undo --since=30M", 2, &["minutes or months"]);
-    office.run("oncall", "undo --since=1m --until=2m --yes", 3, &["is earlier than --since"]);
+    office.run("oncall", "undo --since=1m --until=2m --yes", 3, &["is earlier than sinceTime"]);
 
     for site in damaged {
         office
@@ -65,7 +65,12 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     eprintln!("{}", office.run("oncall", &format!("{undo} --dry-run"), 0, &parts));
     let plan = office.json("oncall", &format!("{undo} --dry-run"));
     assert_eq!(plan["undo"]["groups"][1]["namespaces"], json!(damaged));
-    office.run("oncall", "undo --since=0s --site=acme --dry-run", 0, &["2 deletions before"]);
+    office.run(
+        "oncall",
+        "undo --since=0s --site=acme --dry-run",
+        3,
+        &["2 deletions before", "still down"],
+    );
 
     office.0.operator.process_mut().kill().expect("the operator stops");
     let mut plugin = Command::new(PLUGIN);

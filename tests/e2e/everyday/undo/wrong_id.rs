@@ -100,7 +100,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     let harmless = office.ordinary_week();
     let disks = SITES.map(|it| office.disks_in_service(it));
     let start = office.manifests();
-    let listed = office.run("oncall", "timeline", 0, &["Its undo is refused"]);
+    let listed = office.run("oncall", "timeline -owide", 0, &["Its undo is refused"]);
     eprintln!("{listed}");
     assert_eq!(office.verdicts("oncall", "timeline"), [""; 0], "an ordinary week flags nobody");
 
@@ -113,7 +113,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
 
         let dry_run = Vec::from_iter(command(entry).split(' ').chain(["--dry-run"]));
         let is_planned = PluginUser(office.kubeconfig("oncall")).output(&dry_run).status.success();
-        let line = format!("{} --yes --name=undo-{id}", command(entry));
+        let line = format!("{} --yes -owide --name=undo-{id}", command(entry));
         let result = office.run("oncall", &line, if is_planned { 0 } else { 3 }, &[]);
         eprintln!("{line}\n{result}");
         assert_eq!(SITES.map(|it| office.disks_in_service(it)), disks);
