@@ -300,8 +300,8 @@ fn list_purges(purges: &[&Purge]) -> String {
 
 fn skipped_sites_notice(left_out: &[&Purge]) -> RestoreFailure {
     let message = format!(
-        "skipped sites that a DeletionRequest purged: {}. To restore one, use \
-         {{\"source\":{{\"sites\":{{\"ids\":[\"<id>\"]}}}},\"includePurged\":true}}",
+        "skipped sites that a DeletionRequest purged: {}. To restore one, name it in \
+         source.sites.ids and set includePurged (`kubectl reprieve restore site ID --include-purged`)",
         list_purges(left_out)
     );
     failure("", None, Reason::PurgedOnPurpose, message)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::stage::{Stage, eventually, handles};
 use super::tenant::{Database, Rows};
@@ -109,6 +109,7 @@ async fn rows_come_back_after_a_deleted_pvc() {
             .run(&["patch", "app", "shop", "-n", "bolt", "--type=json", "-p", &patch], "")
             .expect_ok();
     };
+    stage.patch_site("bolt", &json!({"asleep": true}));
     scale(0);
     stage.admin.wait_until("pod db-0 -n bolt", "its deletion", Value::is_null);
     stage.admin.kubectl("delete pvc data-db-0 -n bolt").expect_ok();

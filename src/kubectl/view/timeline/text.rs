@@ -32,7 +32,7 @@ fn verdicts(timeline: &Timeline, reader: &Reader) -> String {
 pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> String {
     let title = title(timeline, status, reader);
     let remarks = status.failures.iter().chain(&status.notices).take(MAX_SITES).map(|it| {
-        let text = format!("{}: {}", it.site, it.message);
+        let text = format!("{}: {}", it.site, it.in_words());
         screen::wrapped("Note: ", text.trim_start_matches(": "))
     });
     let end = format!("{}\n{}", String::from_iter(remarks), verdicts(timeline, reader));

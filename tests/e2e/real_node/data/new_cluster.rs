@@ -155,8 +155,8 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
         .kubectl(&pin.replace("finalizers", "$deleteFromPrimitiveList/finalizers"))
         .expect_ok();
 
-    for code in [0, 3] {
-        eprintln!("{}", new.restorer.expect_line(retry, code, &[]));
+    for _ in 0..2 {
+        eprintln!("{}", new.restorer.expect_line(retry, 0, &[]));
         assert_eq!(served(&new, "acme"), "old newest");
     }
     assert!(new.admin.get("restore fleet")["status"]["completionTime"].is_null());

@@ -27,7 +27,7 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
     scale_files(&stage, "acme", false);
     admin.kubectl("delete pvc files -n acme").expect_ok();
     admin.create(&claim("acme", "files", "standard")).expect_ok();
-    restorer.expect_line("rollback site-acme --yes", 0, &["RolledBack"]);
+    restorer.expect_line("rollback site-acme --yes", 3, &["the tenant is still down"]);
     scale_files(&stage, "acme", true);
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "good");
     assert_eq!(policy(&stage, &stage.volume_of("acme", "files").0), "Delete");

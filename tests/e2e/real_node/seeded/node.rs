@@ -297,7 +297,11 @@ impl System for Node {
                     self.stage().admin.wait_until(&format!("restore {name}"), "its end", |live| {
                         live["status"]["completionTime"].is_string()
                     });
-                condition(&printed, "Verified").starts_with("True")
+                // The model scales its tenant to zero, and judges only the data.
+                let failures = elements(&printed["status"]["failures"]);
+                let is_only_down =
+                    !failures.is_empty() && failures.iter().all(|it| it["reason"] == "TenantDown");
+                condition(&printed, "Verified").starts_with("True") || is_only_down
             }
             None => output.status.success(),
         };

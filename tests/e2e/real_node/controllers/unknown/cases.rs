@@ -79,7 +79,7 @@ impl<P: Program> Tenant<'_, P> {
         let undo = self.undo_of(|| self.scale_to(0));
         patiently("the end of the PVCs", || self.list("pvc").is_empty());
 
-        self.reprieve(&period, 3, &["does not serve"]);
+        self.reprieve(&period, 3, &["the tenant is still down"]);
         self.reprieve(&undo, 0, &[]);
         assert!(
             self.list("pods").iter().any(|it| condition(it, "Ready").starts_with("True")),
