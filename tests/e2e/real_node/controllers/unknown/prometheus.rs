@@ -72,7 +72,7 @@ async fn start() -> Option<(Stage, Prometheus)> {
 
 /// Sends a sample every second, and records those that are acknowledged.
 async fn write(client: kube::Client, mut ledger: File) {
-    for number in 0_u32.. {
+    for number in 0..u32::MAX {
         let request = http::Request::post(format!("{API}/write"))
             .body(remote_write(number))
             .expect("a request");
