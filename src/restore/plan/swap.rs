@@ -78,6 +78,13 @@ pub async fn plan(
     } else {
         let workloads = changes.iter().flat_map(|it| plan.index.workloads_of(&it.key));
         swap.workloads = workloads.filter(|it| it.kind != "App").cloned().collect();
+        for Change { key, .. } in &changes {
+            if let Some(claim) = context.read_claim(&key.claim_name()).await?
+                && let Err(why) = rollback::check_finalizers(&claim)
+            {
+                swap.claims.insert(key.clone(), Err(why));
+            }
+        }
     }
 
     // A member that is left alone may well have a dead disk. A replacement has tested its own.

@@ -189,6 +189,8 @@ impl SitePlan {
                 has(key, Write::Create) || has(key, Write::Swap)
             }
             Write::WithSwap | Write::BestData if self.has_begun => true,
+            // The swap of a lost Site is known in detail only once that exists.
+            Write::WithSwap if !plan.is_in_running_part(key) => true,
             Write::Data(..) if has(key, Write::BestData) => true,
             Write::Data(..) if self.has_begun && has(key, Write::Swap) => true,
             // The plan names the backup's copy as the fallback for a disk that fails its mount test.

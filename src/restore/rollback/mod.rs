@@ -40,6 +40,7 @@ use super::tenants::Verdicts;
 use crate::cluster::{Result, set_finalizer, write_status};
 use crate::kinds::{ConditionType, Conditions, Restore, names};
 
+pub use self::plan::check_finalizers;
 pub use preview::preview;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);

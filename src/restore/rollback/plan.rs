@@ -250,11 +250,7 @@ fn plan_volume(
         ));
     }
     let live = facts.claims.get(claim);
-    if let Some(finalizer) = manifest["metadata"]["finalizers"][0].as_str() {
-        return Err(format!(
-            "its finalizer {finalizer} would keep it from being replaced; remove that first"
-        ));
-    }
+    check_finalizers(&manifest)?;
     let current = live.and_then(|live| facts.volume_of(live));
     if current.is_some_and(|volume| !volume["metadata"]["deletionTimestamp"].is_null()) {
         return Err(
@@ -316,6 +312,16 @@ pub fn manifest_for(facts: &Facts, wanted: &RollbackClaim) -> Option<Value> {
             .map(former_claim)
     };
     facts.claims.get(&wanted.claim).map(manifest_of).or_else(former)
+}
+
+/// Refuses a PVC that would not go away when it is deleted.
+pub fn check_finalizers(claim: &Value) -> Result<(), String> {
+    let manifest = manifest_of(claim);
+    manifest["metadata"]["finalizers"][0].as_str().map_or(Ok(()), |finalizer| {
+        Err(format!(
+            "its finalizer {finalizer} would keep it from being replaced; remove that first"
+        ))
+    })
 }
 
 /// Returns a PVC as it would have to be created again.

@@ -424,8 +424,8 @@ impl RestoreContext {
         if live.status.as_ref().is_none_or(|status| status.missing_volumes.is_empty()) {
             let is_done =
                 if self.is_partial() { *is_restored } else { self.is_repeated(job, live) };
-            // A restored PVC can have another volume, and `problems` judges its data.
-            let is_same = changed.iter().all(ObjectKey::is_pvc);
+            // An adopted namespace keeps its labels. A PVC can have another volume, whose data `problems` judges.
+            let is_same = changed.iter().all(|it| it.is_pvc() || it.is("", "Namespace"));
             if is_done && is_same && problems.is_empty() {
                 return Ok(Some(unchanged(job, live, plan.total())));
             }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Office;
 use super::busy_fleet::{SITES, in_parallel};
 use super::churn::Tenant;
-use super::entries::{SHOP, STAGING, advised_undo, command};
+use super::entries::{SHOP, STAGING, command};
 use crate::support::checks::{elements, text};
 use crate::support::user::condition;
 
@@ -175,9 +175,9 @@ impl GameDay {
 
             // The plan says which tenants need another entry in order to serve.
             let plan = office.json("oncall", &format!("{} --dry-run", command(entry)));
-            let messages = elements(&plan["failures"]).iter().map(|it| text(&it["message"]));
-            for message in messages.filter(|it| it.contains("stays down")) {
-                log += &office.run("oncall", &advised_undo(message), 0, &[]);
+            let stays_down = |it: &&Value| text(&it["message"]).contains("stays down");
+            for failure in elements(&plan["failures"]).iter().filter(stays_down) {
+                log += &office.run("oncall", &format!("{} --yes", command(failure)), 0, &[]);
             }
 
             if self.crash == Crash::DuringUndo && index + 1 == entries.len() {

@@ -111,7 +111,12 @@ impl Planned {
         };
         let status =
             restores.iter().find(is_its).map(|it| it["status"].clone()).unwrap_or_default();
-        let is_unforeseeable = |it: &Value| UNFORESEEABLE.contains(&text(&it["reason"]));
+        // Only a mount shows that a retained volume has lost its disk.
+        let has_retained = elements(&plan["volumes"]).iter().any(|it| it["source"] == "Volume");
+        let is_unforeseeable = |it: &Value| {
+            UNFORESEEABLE.contains(&text(&it["reason"]))
+                || has_retained && it["reason"] == "DiskMissing"
+        };
         let end_alike = match self.has_passed {
             // A rollback that cannot start its workloads reverts itself.
             true => {
@@ -208,10 +213,12 @@ impl Row {
 
     /// A created object brings back what it owned, and a workload that is written or stopped takes that along.
     fn covers(&self, write: &AuditRecord) -> bool {
+        let is_of_workload =
+            ["controllerrevisions", "deployments", "pods", "replicasets", "statefulsets"]
+                .contains(&write.resource.as_str());
         let is_implied = match self.outcome.as_str() {
-            "Create" => write.verb == "create" || write.resource == "controllerrevisions",
-            "Restart" => ["deployments", "pods", "replicasets", "statefulsets"]
-                .contains(&write.resource.as_str()),
+            "Create" => write.verb == "create" || is_of_workload,
+            "Restart" => is_of_workload,
             _ => write.resource == "pods" && write.is_delete(),
         };
         let is_its = self.namespace == write.namespace && write.name.contains(&self.name);
