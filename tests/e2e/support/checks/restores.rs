@@ -63,9 +63,16 @@ pub fn verified_sites(restore: &Value, sources: &Sources<'_>) -> Result<Vec<Rest
             all.len()
         )));
     }
-    // A Restore of the whole store also counts the Sites that an earlier one has brought back.
-    if restore["spec"]["source"]["store"].is_string() {
-        all.retain(|(_, result)| result["restoreUid"] == uid(restore));
+    // A Restore of whole Sites also counts those that an earlier one has brought back.
+    if restore["spec"]["include"].is_null() && restore["spec"]["source"]["recycleBin"].is_null() {
+        let by_other = |site: &&Value| {
+            site["status"]["lastRestore"]["restoreUid"]
+                .as_str()
+                .is_some_and(|it| it != uid(restore))
+        };
+        all.retain(|(target, _)| {
+            sources.sites.iter().filter(by_other).all(|it| name(it) != *target)
+        });
     }
     let mut restored = vec![];
     for (target, result) in sample(&all) {
