@@ -142,7 +142,11 @@ async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
             let spec = if turn == 0 { timeline::by_id(client, &spec).await? } else { spec };
             seconds[turn] = restore(client, &format!("round-{round}-{turn}"), spec).await?;
             until_volumes_are(client, "Bound").await?;
-            ensure!(counts(client).await? == before, "objects are missing");
+            let after = counts(client).await?;
+            ensure!(
+                after == before,
+                "round-{round}-{turn} has left {after:?} of {before:?} objects"
+            );
             until_backups_end(client).await?;
         }
         println!("{sites} Sites: undo {:.1} s, restore {:.1} s", seconds[0], seconds[1]);

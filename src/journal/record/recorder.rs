@@ -14,6 +14,7 @@ use crate::breaker::Suspects;
 use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
@@ -96,7 +97,7 @@ impl Recorder {
     /// Counts a deletion, and says whether it is one of many that would fill the journal.
     fn ends_series_member(&self, record: &Record, live: &Value) -> bool {
         let created = Instance::of(live).created;
-        if !is_short_lived(created, record.time) {
+        if !is_short_lived(created, record.time) || created_by_us(live, "") {
             return false;
         }
 

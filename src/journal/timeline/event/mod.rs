@@ -98,13 +98,12 @@ pub fn events_of(
         by_key.entry(&version.key).or_default().push(version);
     }
 
-    let mut deletions = Vec::from_iter(
-        by_key
-            .values()
-            .flatten()
-            .copied()
-            .filter(|it| it.origin == Origin::Deletion && !it.is_by_reprieve()),
-    );
+    let mut deletions =
+        Vec::from_iter(
+            by_key.values().flatten().copied().filter(|it| {
+                it.origin == Origin::Deletion && !it.is_by_reprieve() && !it.is_restored
+            }),
+        );
     deletions.sort_by_key(|it| it.seen);
     let mut series = Series::default();
     deletions.iter().for_each(|it| series.add_deletion(&it.key, it.instance.created, it.seen));

@@ -122,3 +122,21 @@ async fn the_time_under_a_policy_without_a_bin_stays_a_gap() {
     office.kubectl("delete secret db -n acme");
     office.run("oncall", &format!("{later} --changes --site=acme --yes"), 0, &[]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn objects_that_are_deleted_after_each_undo_come_back_each_time() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let names = Vec::from_iter((0..6).map(|number| format!("part-{number}")));
+    names.iter().for_each(|name| office.set(name, "saved"));
+
+    for round in 0..3 {
+        let undo = undo_from_now();
+        office.kubectl(&format!("delete configmap -n acme {}", names.join(" ")));
+        office.run("oncall", &format!("{undo} --yes"), 0, &[]);
+        assert!(
+            names.iter().all(|name| office.has(&format!("configmap {name} -n acme"))),
+            "{round}"
+        );
+    }
+}
