@@ -176,7 +176,20 @@ impl World {
             let readable = Archive::read(&self.store(), &at_hold.location, &self.keyring.current());
             // Objects that were pruned during the hold are lost if their only archive is unreadable.
             if readable.is_ok() || live != purge.at_purge {
-                let expected = merged(&purge.at_purge, &at_hold.objects);
+                // A backup that was held for a loss adds what was lost before the hold, and a notice says so.
+                let notices = elements(&result["status"]["notices"]);
+                let is_reported = |key: &str| {
+                    let name = key.split_once('/').expect("a kind and a name").1;
+                    notices.iter().any(|it| {
+                        it["reason"] == "FromEarlierBackup" && it.to_string().contains(name)
+                    })
+                };
+                let mut lost = live.clone();
+                lost.retain(|key, content| {
+                    is_reported(key)
+                        && tenant.backups.iter().any(|it| it.objects.get(key) == Some(content))
+                });
+                let expected = merged(&merged(&purge.at_purge, &at_hold.objects), &lost);
                 assert_eq!(live, expected, "the objects from the purge and the start of the hold");
             }
             return live;
