@@ -77,6 +77,26 @@ impl Planned {
             !(has_hook && it.verb == "patch" && it.resource == "persistentvolumeclaims")
         });
 
+        let restores = self.cluster.own("Restore").expect("the Restores");
+        let is_its = |it: &&Value| {
+            let name = text(&it["metadata"]["name"]);
+            ["created", "confirmed"]
+                .iter()
+                .any(|word| output.contains(&format!("restore/{name} {word}")))
+        };
+
+        // Another recovery that runs at the same time has its own Sites.
+        let is_concurrent = |it: &Value| {
+            let end = it["status"]["completionTime"].as_str();
+            !is_its(&it)
+                && it["spec"]["dryRun"] != true
+                && it["metadata"]["ownerReferences"].is_null()
+                && end.is_none_or(|end| end > text(&plan["startTime"]))
+        };
+        if restores.iter().any(is_concurrent) {
+            writes.retain(|write| rows.iter().any(|it| it.namespace == write.namespace));
+        }
+
         let unplanned = writes
             .iter()
             .filter(|write| is_for_tenant(write) && !rows.iter().any(|row| row.covers(write)));
@@ -102,13 +122,6 @@ impl Planned {
         let undone = Vec::from_iter(rows.iter().filter(|row| !is_done(row)));
         assert!(code != 0 || undone.is_empty(), "nothing has written {undone:#?}\n{output}");
 
-        let restores = self.cluster.own("Restore").expect("the Restores");
-        let is_its = |it: &&Value| {
-            let name = text(&it["metadata"]["name"]);
-            ["created", "confirmed"]
-                .iter()
-                .any(|word| output.contains(&format!("restore/{name} {word}")))
-        };
         let status =
             restores.iter().find(is_its).map(|it| it["status"].clone()).unwrap_or_default();
         // Only a mount shows that a retained volume has lost its disk.
