@@ -2336,6 +2336,66 @@ spec:
                   that waits.
                 nullable: true
                 type: string
+              waves:
+                description: The progress among the tenants that were serving.
+                nullable: true
+                properties:
+                  passed:
+                    default: 0
+                    description: The number of serving tenants that were changed, and serve again.
+                    format: int64
+                    type: integer
+                  sites:
+                    additionalProperties:
+                      description: A tenant that was serving when a recovery began to change it.
+                      properties:
+                        atRisk:
+                          description: >-
+                            True if it had damage already, so that only an outage counts against the
+                            recovery.
+                          type: boolean
+                        outage:
+                          description: Set if it has stopped serving. No further serving tenant is changed then.
+                          nullable: true
+                          properties:
+                            cause:
+                              description: What had failed.
+                              type: string
+                            putBack:
+                              description: True once the saved values are written.
+                              type: boolean
+                            rollbacks:
+                              description: >-
+                                The rollbacks that have given the tenant other volumes. With any, nothing is
+                                put back.
+                              items:
+                                type: string
+                              type: array
+                            time:
+                              description: When the recovery stopped.
+                              format: date-time
+                              type: string
+                          required:
+                          - cause
+                          - time
+                          type: object
+                        startTime:
+                          description: When its first write was due.
+                          format: date-time
+                          type: string
+                        watchSeconds:
+                          description: How long it must serve after the last write.
+                          format: int64
+                          type: integer
+                      required:
+                      - startTime
+                      - watchSeconds
+                      type: object
+                    description: >-
+                      The tenants that are being changed, and those that have stopped serving, by the
+                      name of the Site.
+                    type: object
+                type: object
             type: object
         required:
         - spec

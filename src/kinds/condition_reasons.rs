@@ -114,14 +114,14 @@ conditions! {
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
-            BackingUp DryRun DryRunFailed VolumeRestored PlanChanged TenantDown;
+            BackingUp DryRun DryRunFailed VolumeRestored PlanChanged TenantDown AwaitingWave;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown AwaitingWave;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
-            AwaitingConfirmation RollingBack FillingVolumes BackingUp;
+            AwaitingConfirmation RollingBack FillingVolumes BackingUp AwaitingWave;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
             ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted PlanChanged TenantDown;
         Reconciled: ReconcileFailed;

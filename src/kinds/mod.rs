@@ -98,6 +98,7 @@ pub use restore::timeline::{
     TimelineObjects, TimelineOutage, TimelineScope, Undone,
 };
 pub use restore::undo::{ObjectGroup, UndoReport, UndoSource};
+pub use restore::waves::{CausedOutage, RecoveryWaves, WatchedTenant};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,

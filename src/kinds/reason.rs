@@ -961,6 +961,12 @@ reasons! {
     ScheduledRequestLost: Some("Request the deletion again, unless the operator does. If it is no longer wanted, cancel the new request."),
     /// A recovery would take a workload, a Service or a PVC from a tenant, or stop what could not start again.
     WouldHarmTenant: Some("Check the ID or the time that you gave. The message names the way on."),
+    /// A recovery checks that the tenants that it has changed serve again, before it changes more.
+    AwaitingWave: None,
+    /// A tenant has stopped serving during a recovery. Unless its volumes were replaced, it has its saved values back.
+    StoppedServing: Some("Check the ID or the time that you gave, and fix the cause in the message."),
+    /// The recovery has left this serving tenant alone, because another one has stopped serving.
+    WaveStopped: Some("Fix the cause that the other Site's failure names, or repeat the command without that Site."),
     /// The circuit breaker is counting deletions, and has not tripped.
     Armed: None,
     /// The circuit breaker refuses deletions in all Sites, and pauses purges.

@@ -1,6 +1,6 @@
 //! Decides the next step for a Restore, and computes its status and events. Pure.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::estimate::{Estimate, Eta, Milestone};
@@ -8,13 +8,11 @@ use super::job::{MAX_MESSAGE_BYTES, SitePhase, SiteReport};
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
 use crate::cluster::EventRecord;
-use crate::kinds::ClaimResult;
 use crate::kinds::format::{counted, displayed};
 use crate::kinds::{
-    Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis, ObjectCounts, Reason,
-    RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
+    ClaimResult, Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis,
+    ObjectCounts, Reason, RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
 };
-use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
@@ -77,13 +75,14 @@ pub fn report(
         start_time: old.start_time.or(Some(now)),
         verified_sites: old.verified_sites.clone(),
         drill_hooks: old.drill_hooks.clone(),
+        waves: old.waves.clone(),
         notices: source::notices(facts),
         volumes: volumes(&old, sites),
         ..Default::default()
     };
     let mut counts = SiteCounts { total: len(sites), ..Default::default() };
     let mut objects = ObjectCounts::default();
-    let mut waiting = None;
+    let mut waits = vec![];
     let pointless = as_pointless_revert(sites);
     for site in pointless.as_deref().unwrap_or(sites) {
         objects.total += site.total;
@@ -93,9 +92,7 @@ pub fn report(
             SitePhase::Queued => counts.queued += 1,
             SitePhase::Restoring(why) => {
                 counts.restoring += 1;
-                waiting = waiting.or(why
-                    .as_ref()
-                    .map(|(reason, why)| (*reason, format!("site {}: {why}", site.name))));
+                waits.extend(why.iter().map(|(reason, why)| (*reason, &site.name, why)));
             }
             SitePhase::Verified(verified) => {
                 counts.verified += 1;
@@ -149,6 +146,8 @@ pub fn report(
             counted(n, "PVC")
         ),
     };
+    // The cause of a stop comes before the Sites that it has stopped.
+    status.failures.sort_by_key(|it| it.reason == Reason::WaveStopped.as_str());
     truncate_entries(&mut status.failures);
     // Sort missing volumes first and the most common notice last, so that it cannot hide the others.
     let is_common = |notice: &RestoreFailure| {
@@ -209,6 +208,9 @@ pub fn report(
             notes.push(EventRecord { warning: counts.failed > 0, reason, note: message });
         }
     } else {
+        // The Sites of later waves only wait for the others.
+        let first = waits.into_iter().min_by_key(|(reason, _, _)| *reason == Reason::AwaitingWave);
+        let waiting = first.map(|(reason, site, why)| (reason, format!("site {site}: {why}")));
         status.waiting_for = waiting.as_ref().map(|(_, why)| displayed(why, MAX_MESSAGE_BYTES));
         let (reason, message) = match waiting {
             Some((reason, why)) => (reason, format!("{progress}; {why}")),
@@ -336,6 +338,7 @@ fn truncate_entries(all: &mut Vec<RestoreFailure>) {
     if all.len() <= MAX_ENTRIES {
         return;
     }
+
     let mut per_site: HashMap<String, usize> = HashMap::new();
     let mut ranked: Vec<(usize, RestoreFailure)> = vec![];
     for entry in all.drain(..) {

@@ -45,6 +45,7 @@ pub(crate) mod undo;
 mod verdict;
 /// Public for the seeded test in `tests/volumes`.
 pub mod volume;
+mod waves;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,6 +56,7 @@ use kube::{Api, ResourceExt};
 use tokio::sync::watch;
 
 use self::volume::facts::Options;
+use self::waves::turns::Turns;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
 use crate::data::{self, Movers};
@@ -262,6 +264,9 @@ impl Reconciler {
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
             confirmed: None,
+            turns: Turns::of(
+                restore.status.as_ref().and_then(|it| it.waves.clone()).unwrap_or_default(),
+            ),
         }
     }
 

@@ -10,6 +10,7 @@ pub mod health;
 pub mod report;
 pub mod timeline;
 pub mod undo;
+pub mod waves;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -513,6 +514,9 @@ pub struct RestoreStatus {
     /// The plan and the progress of a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackStatus>,
+    /// The progress among the tenants that were serving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waves: Option<waves::RecoveryWaves>,
     /// When the restore started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,

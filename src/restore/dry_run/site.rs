@@ -237,7 +237,7 @@ async fn list_consequences(
 ) -> Answer<()> {
     let Live { context, job, plan, site, .. } = *reads;
     let written = Vec::from_iter(planned.with_action(Action::Overwrite).chain(planned.restarted()));
-    for pod in context.unready_pods(&written).await? {
+    for pod in context.unready_pods(&written, context.created).await? {
         listed.rows.push(
             Row::new(&pod.key, Restart, "is not ready, and is replaced if it is outdated")
                 .uncounted(),

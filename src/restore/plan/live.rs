@@ -10,10 +10,10 @@ use tokio::sync::OnceCell;
 use super::planner::Planner;
 use super::reads::{Answer, Observed, Reads, Refusal, Source, Trial};
 use crate::cluster::objects::autoscalers::is_autoscaled;
-use crate::cluster::objects::breaker::is_frozen;
+
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::legal_holds::shows_hold;
+
 use crate::cluster::objects::managers;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::{describe, is_conflict};
@@ -75,16 +75,6 @@ impl<'a> Live<'a> {
     /// Returns the kind of an archived object, if the cluster serves it.
     pub fn kind_of(&self, key: &ObjectKey) -> Option<&Kind> {
         self.writer.kind(&self.plan.item(key)?.api_version, key).ok()
-    }
-
-    /// The admission policies exempt the operator from both of these.
-    async fn ban_on_removals(&self) -> Answer<Option<(Reason, String)>> {
-        if self.context.live(self.job).await?.as_ref().is_none_or(shows_hold) {
-            return Ok(Some((Reason::LegalHold, "the Site is under a legal hold".to_owned())));
-        }
-        let why =
-            "deletions are frozen. Run `kubectl reprieve unfreeze --reason TEXT`, and undo again";
-        Ok(is_frozen(&self.context.cluster.client).await?.then(|| (Reason::Frozen, why.to_owned())))
     }
 
     async fn list_all(&self, namespaces: &BTreeSet<String>) -> Result<Vec<Neighbour>, String> {
@@ -199,7 +189,7 @@ impl Reads for Live<'_> {
         &self,
         wanted: &BTreeSet<ObjectKey>,
     ) -> Answer<Result<Vec<Neighbour>, (Reason, String)>> {
-        if let Some(ban) = self.ban_on_removals().await? {
+        if let Some(ban) = self.context.ban_on_removals(self.job).await? {
             return Ok(Err(ban));
         }
 
@@ -223,7 +213,7 @@ impl Reads for Live<'_> {
                 let Some(kind) = self.kind_of(key) else { return Ok(None) };
                 self.writer.overwrite(kind, key, target, live, true).await.map(drop)
             }
-            Trial::Restart { uid } => self.context.roll(key, uid, true).await,
+            Trial::Restart { uid } => self.context.roll(key, uid, self.context.created, true).await,
             Trial::Remove { live } => {
                 let error = self.context.delete_added(key, live, true).await.err();
                 let error = error.filter(|it| !it.is_conflict());

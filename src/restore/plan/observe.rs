@@ -21,7 +21,7 @@ use crate::restore::site::context::RestoreContext;
 use crate::restore::site::namespaces::{self, NamespaceState, NamespaceStates};
 use crate::restore::site::redeployed::outdated_history;
 use crate::restore::site::verify::find_existing;
-use crate::store::{Expected, Identity, OtherCluster};
+use crate::store::{ArchiveReader, Expected, Identity, OtherCluster};
 
 impl RestoreContext {
     /// Finds the namespaces that an existing Site has lost, and says so in `plan`.
@@ -42,6 +42,25 @@ impl RestoreContext {
 
     pub fn safety_backup(&self, site: &Site) -> Backup {
         backups::of_objects(site, "before", &self.uid, self.created)
+    }
+
+    /// Returns nothing if that Backup has failed. One that lacks the files of a PVC still has every object.
+    pub async fn open_safety_backup(
+        &self,
+        job: &Job,
+        site: &Site,
+        backup: &Backup,
+    ) -> Answer<Option<ArchiveReader>> {
+        let status = backup.status.clone().unwrap_or_default();
+        let Some(location) =
+            status.location.filter(|_| backup.is_verified() || backup.is_partial())
+        else {
+            return Ok(None);
+        };
+
+        let expected = Expected { site: Identity::of(site), digest: status.digest };
+        let reader = self.store.read(&location, expected).await;
+        reader.map(Some).map_err(|error| Interrupted::unreadable(job, &error))
     }
 }
 
@@ -121,10 +140,7 @@ impl Live<'_> {
         };
         let backup = backups::await_end(&api, &new, Some(live)).await?;
 
-        // A Backup that lacks the files of a PVC still has every object.
-        let is_usable = backup.is_verified() || backup.is_partial();
-        let status = backup.status.clone().unwrap_or_default();
-        let Some(location) = status.location.filter(|_| is_usable) else {
+        let Some(mut reader) = context.open_safety_backup(job, site, &backup).await? else {
             let why = backups::cause(&backup);
             return Ok(Some(Err((
                 Reason::VerifyFailed,
@@ -133,8 +149,7 @@ impl Live<'_> {
         };
 
         let unreadable = |error| Interrupted::unreadable(job, &error);
-        let expected = Expected { site: Identity::of(site), digest: status.digest };
-        let mut reader = store.read(&location, expected).await.map_err(unreadable)?;
+
         let mut saved = HashMap::new();
         while let Some(entry) = reader.next_raw().await.map_err(unreadable)? {
             if seen.contains_key(&entry.key) || removals.contains_key(&entry.key) {

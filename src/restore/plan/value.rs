@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::Content;
-use crate::kinds::{ClaimResult, Reason, Restore, RestoreFailure};
+use crate::kinds::{ClaimResult, Reason, Restore, RestoreFailure, names};
 use crate::restore::action::Action;
 use crate::restore::action::facts::Disk;
 use crate::restore::archive::Plan;
@@ -93,6 +93,15 @@ pub struct Swap {
     pub is_refused_by_rollback: bool,
 }
 
+/// Whether a new object does anything before another one refers to it.
+pub fn acts_by_itself(key: &ObjectKey) -> bool {
+    match key.group.as_str() {
+        "" => ["LimitRange", "Pod", "ReplicationController", "ResourceQuota"].contains(&&*key.kind),
+        "policy" | "snapshot.storage.k8s.io" => false,
+        _ => !key.is_rbac() && !key.is(names::GROUP, "Site"),
+    }
+}
+
 impl Step {
     pub fn new(action: Action, state: State) -> Self {
         Self { action, state, note: String::new(), is_warning: false, command: None }
@@ -124,6 +133,16 @@ impl SitePlan {
 
     pub fn restarted(&self) -> impl Iterator<Item = &ObjectKey> {
         self.restarts.iter().filter(|(_, it)| it.action == Action::Restart).map(|(key, _)| key)
+    }
+
+    /// Returns the objects whose writes a running tenant can notice.
+    pub fn changes(&self) -> impl Iterator<Item = &ObjectKey> {
+        let is_change = |(key, step): &(&ObjectKey, &Step)| match step.action {
+            Action::Create => acts_by_itself(key),
+            Action::Overwrite | Action::Remove | Action::Swap(_) => true,
+            _ => false,
+        };
+        self.steps.iter().filter(is_change).map(|(key, _)| key).chain(self.restarted())
     }
 
     pub fn only_creates(&self) -> bool {

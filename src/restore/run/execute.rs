@@ -90,8 +90,14 @@ impl<'a> Executor<'a> {
         let Self { context, writer, job, done, .. } = self;
         let mut failures = self.refusals(planned, plan)?;
         self.save(planned, observed).await?;
-        if !progress.has_stored_reversal {
-            self.store_reversal().await?;
+        if let Some(site) = self.site.filter(|_| job.is_site()) {
+            context.take_turn(job, site, (planned, plan), &mut progress.watch).await?;
+        }
+        if let Some((reversal, keep_seconds)) = &job.follow_up.reversal
+            && !progress.has_stored_reversal
+        {
+            let reversal = Reversal { restore: context.restore.clone(), ..reversal.clone() };
+            context.store_reversal(job, &reversal, *keep_seconds).await?;
             progress.has_stored_reversal = true;
         }
 
@@ -224,17 +230,6 @@ impl<'a> Executor<'a> {
         })
     }
 
-    async fn store_reversal(&self) -> Answer<()> {
-        let Self { context, job, .. } = self;
-        let Some((reversal, keep_seconds)) = &job.follow_up.reversal else { return Ok(()) };
-
-        let reversal = Reversal { restore: context.restore.clone(), ..reversal.clone() };
-        let now = context.cluster.now();
-        let written =
-            write_reversal(&context.store, &job.site, &reversal, now, *keep_seconds).await;
-        written.map_err(|error| Interrupted::waiting(Reason::StoreUnavailable, error))
-    }
-
     fn describe_overwrites(
         &self,
         plan: &Plan,
@@ -282,6 +277,20 @@ impl<'a> Executor<'a> {
             }
         }
         notices
+    }
+}
+
+impl RestoreContext {
+    pub async fn store_reversal(
+        &self,
+        job: &Job,
+        reversal: &Reversal,
+        keep_seconds: i64,
+    ) -> Answer<()> {
+        let written =
+            write_reversal(&self.store, &job.site, reversal, self.cluster.now(), keep_seconds)
+                .await;
+        written.map_err(|error| Interrupted::waiting(Reason::StoreUnavailable, error))
     }
 }
 

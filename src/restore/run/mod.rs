@@ -54,6 +54,10 @@ impl RestoreContext {
         {
             return (Err(Interrupted::Waiting(Reason::FillingVolumes, why)), vec![]);
         }
+        if let Err(waiting) = self.check_turn(job, &progress.watch) {
+            return (Err(waiting), vec![]);
+        }
+
         let plan = match progress.index.clone() {
             Some(index) => self.plan_of(job, index),
             None => self.plan(job).await,
@@ -63,11 +67,41 @@ impl RestoreContext {
             Err(interrupted) => return (Err(interrupted), vec![]),
         };
         progress.index = Some(plan.index.clone());
+        if let Some(tenant) = self.turns.tenant(&job.name)
+            && let Some(outage) = &tenant.outage
+        {
+            let ending = self.end_after_outage(job, &plan, (&tenant, outage), &mut progress.watch);
+            return (Box::pin(ending).await.and_then(|all| Err(Interrupted::Failed(all))), vec![]);
+        }
+
+        let attempt = match progress.watch.ended.take() {
+            Some(ended) => {
+                plan.notices = ended.notices;
+                ended.result.map_err(Interrupted::Failed)
+            }
+            None => self.recover(job, prepared, progress, done, &mut plan).await,
+        };
+        let mut attempt = Box::pin(self.watch(job, &plan, progress, attempt)).await;
+
+        if let Some(repair) = Repair::of(&attempt, progress) {
+            attempt = Box::pin(self.back_up_repair(job, &plan, repair)).await.and(attempt);
+        }
+        (attempt, plan.notices)
+    }
+
+    async fn recover(
+        &self,
+        job: &Job,
+        prepared: &Prepared,
+        progress: &mut AttemptProgress,
+        done: &AtomicI64,
+        plan: &mut Plan,
+    ) -> Attempt {
         let mut attempt = match &job.scope {
-            JobScope::Site => self.attempt_site(job, prepared, progress, done, &mut plan).await,
-            JobScope::App(app) => self.attempt_app(job, app, progress, done, &mut plan).await,
+            JobScope::Site => self.attempt_site(job, prepared, progress, done, plan).await,
+            JobScope::App(app) => self.attempt_app(job, app, progress, done, plan).await,
             JobScope::Drill { drill_uid } => {
-                self.attempt_drill(job, drill_uid, progress, done, &mut plan).await
+                self.attempt_drill(job, drill_uid, progress, done, plan).await
             }
         };
         progress.fills.set_message(None);
@@ -78,7 +112,7 @@ impl RestoreContext {
             progress.started = None;
         }
         if let Err(Interrupted::Failed(failures)) = &mut attempt {
-            failures.splice(..0, Box::pin(self.deleters(&plan)).await.unwrap_or_default());
+            failures.splice(..0, Box::pin(self.deleters(plan)).await.unwrap_or_default());
         }
         // After a failed hook, the PVCs that it should have filled are still empty.
         if let Err(Interrupted::Failed(failures)) = &attempt
@@ -87,21 +121,18 @@ impl RestoreContext {
                 || failures.iter().any(|it| it.reason == Reason::DiskMissing.as_str()))
         {
             let recorded =
-                async { self.record_volumes(job, &plan, &self.volumes(job, &plan).await?).await };
+                async { self.record_volumes(job, plan, &self.volumes(job, plan).await?).await };
             attempt = recorded.await.and(attempt);
         }
         if !matches!(attempt, Err(Interrupted::Waiting(..))) {
-            attempt = self.conclude(job, &plan, progress, attempt).await;
-            plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
-            match Box::pin(self.later_events(job, &plan)).await {
-                Ok(events) => drop(plan.notices.splice(..0, events.notices(&plan))),
+            attempt = self.conclude(job, plan, progress, attempt).await;
+            plan.notices.extend(results::mixed_notices(job, plan, &progress.volumes));
+            match Box::pin(self.later_events(job, plan)).await {
+                Ok(events) => drop(plan.notices.splice(..0, events.notices(plan))),
                 Err(waiting) => attempt = Err(waiting),
             }
         }
-        if let Some(repair) = Repair::of(&attempt, progress) {
-            attempt = Box::pin(self.back_up_repair(job, &plan, repair)).await.and(attempt);
-        }
-        (attempt, plan.notices)
+        attempt
     }
 
     async fn attempt_site(

@@ -47,19 +47,21 @@ impl Executor<'_> {
             match &restart.action {
                 Action::Keep(reason, why) => created.notices.push(advise(*reason, why)),
                 Action::Refuse(reason, why) => created.refused.push(advise(*reason, why)),
-                _ => match self.context.roll(key, &restart.uid, false).await {
-                    Ok(()) => {
-                        let why =
-                            format!("was restarted, because it held {}", held(&restart.cause));
-                        created.notices.push(report(Reason::Restarted, &why));
-                        created.restarted.push(key.clone());
+                _ => {
+                    match self.context.roll(key, &restart.uid, self.context.created, false).await {
+                        Ok(()) => {
+                            let why =
+                                format!("was restarted, because it held {}", held(&restart.cause));
+                            created.notices.push(report(Reason::Restarted, &why));
+                            created.restarted.push(key.clone());
+                        }
+                        Err(error) if is_transient(&error) => return Err(error.into()),
+                        Err(error) => {
+                            let why = format!("could not be restarted ({}); run", describe(&error));
+                            created.refused.push(advise(Reason::RestartNeeded, &why));
+                        }
                     }
-                    Err(error) if is_transient(&error) => return Err(error.into()),
-                    Err(error) => {
-                        let why = format!("could not be restarted ({}); run", describe(&error));
-                        created.refused.push(advise(Reason::RestartNeeded, &why));
-                    }
-                },
+                }
             }
         }
         Ok(())

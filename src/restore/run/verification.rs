@@ -31,7 +31,7 @@ impl RestoreContext {
     ) -> Attempt {
         let created = progress.stage.created_mut();
         let written = Vec::from_iter(progress.overwritten.keys().chain(&created.restarted));
-        let mut replaced = self.replace_stuck_pods(&job.name, &written).await?;
+        let mut replaced = self.replace_stuck_pods(&job.name, &written, self.created).await?;
         replaced.retain(|it| !created.notices.contains(it));
         if !replaced.is_empty() {
             created.notices.extend(replaced);

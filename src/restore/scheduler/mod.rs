@@ -77,6 +77,11 @@ impl Scheduler<'_> {
             Some(0) => start_window.min(UNPREPARED_WINDOW),
             Some(_) => start_window,
         };
+        // A Site can end before its first attempt, and must not keep the turn that it had before a restart.
+        for (name, _) in self.sites.iter().filter(|(_, site)| site.ended.is_some()) {
+            self.context.turns.end(name, false);
+        }
+
         let started = Instant::now();
         let mut last_report = started;
         let mut queue = Queue::new(self.sites, self.slots);
@@ -166,6 +171,7 @@ impl Scheduler<'_> {
         } else {
             queue.done(&job.name);
             self.context.stages.remove(&job.name);
+            self.context.turns.end(&job.name, false);
         }
         let site = self.sites.entry(job.name.clone()).or_default();
         site.attempt = progress;

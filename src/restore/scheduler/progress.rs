@@ -19,7 +19,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 
 const HOOK_PAUSE: Duration = Duration::from_secs(3);
 
-/// Most polls of a site that waits for its volumes make no request.
+const WATCH_PAUSE: Duration = Duration::from_secs(2);
+
+/// Most polls of a site that waits for its volumes or its wave make no request.
 const FILL_PAUSE: Duration = Duration::from_millis(500);
 
 const RECENTLY_CREATED: Duration = Duration::from_secs(10);
@@ -104,6 +106,9 @@ impl SiteProgress {
                 let max_pause = match reason {
                     Reason::HookRunning | Reason::RollingBack => HOOK_PAUSE,
                     Reason::FillingVolumes => FILL_PAUSE,
+                    // The next wave waits for this tenant.
+                    _ if self.attempt.watch.is_stored => WATCH_PAUSE,
+                    Reason::AwaitingWave => FILL_PAUSE,
                     _ => PAUSE.1,
                 };
                 let pause = pause.min(max_pause);

@@ -6,13 +6,29 @@ use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
 use crate::cluster::Result;
 use crate::cluster::client::impersonate::{Deletion, delete_in_site};
+use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::legal_holds::shows_hold;
 use crate::hold::read::version_of;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::action::decide::is_deleting;
-use crate::restore::job::failure;
+use crate::restore::job::{Job, failure};
 
 impl RestoreContext {
+    /// The admission policies exempt the operator from both of these.
+    pub async fn ban_on_removals(
+        &self,
+        job: &Job,
+    ) -> Result<Option<(Reason, String)>, Interrupted> {
+        if self.live(job).await?.as_ref().is_none_or(shows_hold) {
+            return Ok(Some((Reason::LegalHold, "the Site is under a legal hold".to_owned())));
+        }
+
+        let why =
+            "deletions are frozen. Run `kubectl reprieve unfreeze --reason TEXT`, and undo again";
+        Ok(is_frozen(&self.cluster.client).await?.then(|| (Reason::Frozen, why.to_owned())))
+    }
+
     /// Deletes it as the Site's ServiceAccount, unless it has changed since it was read.
     pub async fn delete_added(&self, key: &ObjectKey, live: &Value, dry_run: bool) -> Result<()> {
         let Some(kind) = self.cluster.kind_of(key).await? else { return Ok(()) };

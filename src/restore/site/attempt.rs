@@ -16,6 +16,7 @@ use crate::restore::job::{Job, failure};
 use crate::restore::objects::LiveObject;
 use crate::restore::volume::facts::Stop;
 use crate::restore::volume::fills::Fills;
+use crate::restore::waves::Watch;
 use crate::store::StoreError;
 
 /// How long to wait for workloads to become ready, for a create to succeed, or for a deletion to
@@ -88,6 +89,7 @@ pub struct AttemptProgress {
     pub stage: Stage,
     pub overwritten: Overwritten,
     pub has_stored_reversal: bool,
+    pub watch: Watch,
     /// Whether a Secret now fits only the volumes that a swap brings back.
     pub has_restored_password: bool,
     pub started: Option<Instant>,

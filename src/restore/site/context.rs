@@ -34,6 +34,7 @@ use crate::restore::objects::{Contents, ObjectWriter};
 use crate::restore::volume::Provider;
 use crate::restore::volume::facts::Options;
 use crate::restore::volume::fills::Fills;
+use crate::restore::waves::turns::Turns;
 use crate::snapshots::objects::Owner;
 use crate::store::{CataloguedData, Identity, RawEntry, Released, Store};
 
@@ -79,6 +80,7 @@ pub struct RestoreContext {
     pub movers: Option<Movers>,
     /// The writes of the confirmed plan, if the Restore has one.
     pub confirmed: Option<Arc<Writes>>,
+    pub turns: Turns,
 }
 
 impl RestoreContext {

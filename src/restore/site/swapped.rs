@@ -21,6 +21,11 @@ pub fn plans(swaps: &[Restore]) -> impl Iterator<Item = &RollbackStatus> {
         .flat_map(|it| &it.rollback)
 }
 
+/// Returns the names of those that have succeeded.
+pub fn succeeded(swaps: &[Restore]) -> Vec<String> {
+    swaps.iter().filter(|swap| outcome(swap).0).map(Restore::name_any).collect()
+}
+
 /// Returns the workloads that these rollbacks have stopped and started, as `Kind/namespace/name`.
 pub fn restarted(swaps: &[Restore]) -> BTreeSet<String> {
     plans(swaps).flat_map(|plan| plan.workloads.clone()).collect()

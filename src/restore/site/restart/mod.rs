@@ -131,9 +131,15 @@ impl RestoreContext {
         Ok(request::get(&self.cluster.client, &path_of(key)).await?.unwrap_or_default())
     }
 
-    /// Does what `kubectl rollout restart` does. The time is the Restore's, so that a retry changes nothing.
-    pub async fn roll(&self, key: &ObjectKey, uid: &str, dry_run: bool) -> kube::Result<()> {
-        let annotations = json!({ "kubectl.kubernetes.io/restartedAt": self.created });
+    /// Does what `kubectl rollout restart` does. A retry with the same time changes nothing.
+    pub async fn roll(
+        &self,
+        key: &ObjectKey,
+        uid: &str,
+        time: Time,
+        dry_run: bool,
+    ) -> kube::Result<()> {
+        let annotations = json!({ "kubectl.kubernetes.io/restartedAt": time });
         let patch = json!({
             "metadata": { "uid": uid },
             "spec": { "template": { "metadata": { "annotations": annotations } } },

@@ -11,7 +11,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::hold::read::version_of;
-use crate::kinds::{Reason, RestoreFailure};
+use crate::kinds::{Reason, RestoreFailure, Time};
 use crate::restore::archive::derived::owner_of;
 use crate::restore::job::failure;
 use crate::restore::serving::facts::Pod;
@@ -28,12 +28,17 @@ pub struct Unready {
 }
 
 impl RestoreContext {
-    /// Returns the unready Pods of the `written` StatefulSets, and of those that the other objects own.
-    pub async fn unready_pods(&self, written: &[&ObjectKey]) -> Result<Vec<Unready>, Interrupted> {
+    /// Returns the unready Pods of the `written` StatefulSets, and of those that the other objects own. Those that
+    /// were ready after `began` get some time to recover.
+    pub async fn unready_pods(
+        &self,
+        written: &[&ObjectKey],
+        began: Time,
+    ) -> Result<Vec<Unready>, Interrupted> {
         let may_have_pods =
             written.iter().filter(|it| it.kind == "StatefulSet" || can_be_marked(&it.group));
         let namespaces = may_have_pods.filter_map(|it| it.namespace.clone()).collect();
-        let settled = self.created.max(self.cluster.now().plus_seconds(-GRACE_SECONDS));
+        let settled = began.max(self.cluster.now().plus_seconds(-GRACE_SECONDS));
         let unready = |live: Value| {
             let pod = Pod::of(&live).filter(|it| it.waiting_for.is_some() && !it.is_deleting)?;
             let conditions = live["status"]["conditions"].as_array().into_iter().flatten();
@@ -68,10 +73,11 @@ impl RestoreContext {
         &self,
         site: &str,
         written: &[&ObjectKey],
+        began: Time,
     ) -> Result<Vec<RestoreFailure>, Interrupted> {
         let mut notices = vec![];
         for Unready { key, version, .. } in
-            self.unready_pods(written).await?.into_iter().filter(|it| it.is_outdated)
+            self.unready_pods(written, began).await?.into_iter().filter(|it| it.is_outdated)
         {
             let namespace = key.namespace.as_deref().unwrap_or_default();
             let (reason, what) = match delete_as_site(

@@ -47,6 +47,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         accept_data_loss: false,
         movers: None,
         confirmed: None,
+        turns: Default::default(),
         run_hooks: true,
         volumes: Default::default(),
         options: Default::default(),

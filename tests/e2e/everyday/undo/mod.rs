@@ -30,6 +30,7 @@ mod too_many;
 mod verdicts;
 mod versions;
 mod warn_mode;
+mod waves;
 mod wrong_id;
 
 use std::time::Duration;

@@ -11,15 +11,17 @@ use super::{Cluster, elements, text};
 use crate::plugin::PluginUser;
 
 /// The reasons of the failures that only a run can find. A plan warns of `ExternalData`.
-const UNFORESEEABLE: [&str; 8] = [
+const UNFORESEEABLE: [&str; 10] = [
     "CancelledByUser",
     "ExternalData",
     "FilesLost",
     "HookFailed",
     "NotRecreated",
+    "StoppedServing",
     "TenantDown",
     "VolumeUnconfirmed",
     "WaitingForReady",
+    "WaveStopped",
 ];
 /// A plan escapes control characters, and cuts a name after this many bytes.
 const NAME_BYTES: usize = 100;
