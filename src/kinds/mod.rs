@@ -83,7 +83,7 @@ pub use restore::drill::{
 };
 pub use restore::dry_run::{
     DryRunReport, ObjectOutcome, OutcomeCount, PlannedObjects, PlannedSites, ReportOptions,
-    ReportType, ReportedBackup, ReportedObject,
+    ReportType, ReportedBackup, ReportedObject, TenantConsent,
 };
 pub(crate) use restore::entry_id::EntryId;
 pub use restore::health::{

@@ -961,6 +961,8 @@ reasons! {
     ScheduledRequestLost: Some("Request the deletion again, unless the operator does. If it is no longer wanted, cancel the new request."),
     /// A recovery would take a workload, a Service or a PVC from a tenant, or stop what could not start again.
     WouldHarmTenant: Some("Check the ID or the time that you gave. The message names the way on."),
+    /// An undo would change a tenant that shows no symptom, and its plan was not confirmed.
+    ConsentNeeded: Some("Check the ID. To go on, pass the digest of a dry run with `--confirm`, or in `spec.confirmPlan`."),
     /// A recovery checks that the tenants that it has changed serve again, before it changes more.
     AwaitingWave: None,
     /// A tenant has stopped serving during a recovery. Unless its volumes were replaced, it has its saved values back.

@@ -13,8 +13,9 @@ use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::{recovery_plan, report};
 use super::{Exit, Interrupted, kinds};
-use crate::cli::terminal::{Interrupt, confirm};
+use crate::cli::terminal::{Interrupt, confirm, prompt};
 use crate::cli::times;
+use crate::kinds::format::counted;
 use crate::kinds::{
     Backup, ConditionType, Conditions as _, DryRunReport, ObjectOutcome, Restore, RestoreStatus,
     Time, names,
@@ -69,14 +70,25 @@ pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exi
 
 /// The part of [`preview`] that follows the plan.
 pub async fn conclude(status: &RestoreStatus, is_all: bool) -> Result<Exit> {
+    let count = consent_count(status);
     let go_on = match is_all {
         true => status.conditions.is_true(ConditionType::Succeeded),
+        false if count > 0 => {
+            let question = "To change the tenants that show no symptom, type their number:";
+            say!("{} without a symptom would be changed.", counted(count, "tenant"));
+            tokio::task::spawn_blocking(|| prompt(question)).await?? == count.to_string()
+        }
         false => tokio::task::spawn_blocking(|| confirm("Restore now?")).await??,
     };
     if is_all || !go_on {
         say!("Nothing was changed.");
     }
     Ok(if go_on { Exit::Success } else { Exit::Unsuccessful })
+}
+
+/// Returns the number of tenants that `--yes` does not cover.
+pub fn consent_count(plan: &RestoreStatus) -> i64 {
+    plan.report.as_ref().map_or(0, |it| it.consent_count)
 }
 
 /// Returns the value for `spec.confirmPlan`.

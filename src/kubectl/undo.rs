@@ -57,9 +57,12 @@ pub struct Args {
     /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not show the plan and ask.
+    /// Do not show the plan and ask. That is not enough for a tenant that shows no symptom and has later work.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
+    /// Carry out the plan with this digest from --dry-run, without asking.
+    #[arg(long, value_name = "DIGEST", conflicts_with = "dry_run")]
+    confirm: Option<String>,
     /// Name of the Restore. Default: a generated name that starts with `undo-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -95,10 +98,11 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
         "revert": args.revert,
+        "confirmPlan": args.confirm,
         "acceptDataLoss": args.accept_data_loss,
         "data": args.skip_safety_backup.then(|| json!({ "skipSafetyBackup": true })),
     });
-    if !args.yes {
+    if !args.yes && args.confirm.is_none() {
         let asks = !args.dry_run && is_interactive() && !is_for_programs();
         let plan = dry_run::plan(session, spec.clone(), !asks).await?;
         let confirm = plan.undo.as_ref().and_then(|it| it.confirm.as_ref());
@@ -107,11 +111,19 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
 
         // Entries that were not found have no plan to confirm.
         let exit = dry_run::conclude(&plan, !asks || has_entries && confirm.is_none()).await?;
+        let needs_digest = dry_run::consent_count(&plan) > 0;
+        let flag = match spec["confirmPlan"].as_str().filter(|_| needs_digest) {
+            Some(digest) => format!("--confirm {digest}"),
+            None => "--yes".to_owned(),
+        };
+        if args.dry_run && needs_digest && !is_for_programs() {
+            say!("To carry out this plan, replace --dry-run with {flag}");
+        }
         if args.dry_run || exit == Exit::Unsuccessful {
             return Ok(exit);
         }
         if !asks {
-            bail!("cannot ask for confirmation. To carry out this plan, add --yes");
+            bail!("cannot ask for confirmation. To carry out this plan, add {flag}");
         }
     }
     let metadata = json!({ "name": args.name, "generateName": "undo-" });

@@ -15,7 +15,10 @@ const MAX_WRITES: usize = 500_000;
 
 pub const UNCONFIRMED: &str = "is not in the confirmed plan. Review the plan again";
 
-/// It has no content, because a viewer could guess a password from the digest.
+pub const NEEDS_CONSENT: &str = "Check the ID. To go on, review the plan with --dry-run, and pass its digest with \
+--confirm. In a manifest, copy status.report.digest of a dry run to spec.confirmPlan";
+
+/// It has only the content that a plan shows, because a viewer could guess a password from the digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write<'a> {
     Create,
@@ -31,6 +34,8 @@ pub enum Write<'a> {
     Remove,
     Restart,
     Run,
+    /// The tenant has no symptom, and the plan shows these values for it.
+    Unflagged(&'a [String]),
 }
 
 impl Write<'_> {
@@ -45,6 +50,7 @@ impl Write<'_> {
             Self::Remove => "remove".to_owned(),
             Self::Restart => "restart".to_owned(),
             Self::Run => "run".to_owned(),
+            Self::Unflagged(values) => format!("unflagged {values:?}"),
         };
         let hash = Sha256::digest(format!("{site} {write} {key}"));
         u64::from_be_bytes(std::array::from_fn(|at| hash[at]))

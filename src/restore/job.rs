@@ -57,6 +57,19 @@ pub struct FollowUp {
     /// What the journal must remember once the gate has passed the plan, and for how many seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reversal: Option<(Reversal, i64)>,
+    /// Set if the tenant showed no symptom when the undo began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unflagged: Option<Unflagged>,
+}
+
+/// What a user must see before an undo changes a tenant without a symptom.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Unflagged {
+    /// The entries that have followed the undone events, newest first.
+    pub later_work: Vec<String>,
+    /// What the undo does to each object.
+    pub values: Vec<String>,
 }
 
 impl FollowUp {

@@ -31,7 +31,8 @@ impl PluginUser {
     #[track_caller]
     pub fn expect_default(&self, args: &[&str], code: i32, fragments: &[&str]) -> String {
         let planned = Planned::before(self, args, code);
-        let output = self.plain_output(args);
+        let consent = planned.as_ref().and_then(Planned::consent);
+        let output = self.plain_output(&[args, consent.as_deref().as_slice()].concat());
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");

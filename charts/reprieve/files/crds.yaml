@@ -5446,7 +5446,8 @@ spec:
               confirmPlan:
                 description: |-
                   The value of `status.report.digest` from a dry run. The Restore then makes no write
-                  that this plan lacks. A Site that now needs another one fails. Example: `9f86d081884c7d65`.
+                  that this plan lacks. A Site that now needs another one fails. An undo needs it for the tenants in
+                  `status.report.consent`. Example: `9f86d081884c7d65`.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -6572,6 +6573,40 @@ spec:
                       - time
                       type: object
                     type: array
+                  consent:
+                    description: The first 20 of them.
+                    items:
+                      description: A tenant that shows no symptom, and that an undo would change.
+                      properties:
+                        cause:
+                          description: "Why it needs its own consent. Example: `has later work`."
+                          type: string
+                        laterWork:
+                          description: Its entries since the undone ones, newest first and in up to five lines.
+                          items:
+                            type: string
+                          type: array
+                        site:
+                          description: The name of the Site.
+                          type: string
+                        values:
+                          description: What the undo would do to its objects, in up to five lines.
+                          items:
+                            type: string
+                          type: array
+                      required:
+                      - cause
+                      - laterWork
+                      - site
+                      - values
+                      type: object
+                    type: array
+                  consentCount:
+                    description: >-
+                      The number of tenants without a symptom that the undo changes only with
+                      `spec.confirmPlan`.
+                    format: int64
+                    type: integer
                   counts:
                     description: The number of objects by kind and outcome. The counts are complete.
                     items:

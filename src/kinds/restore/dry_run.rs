@@ -37,7 +37,7 @@ pub enum ReportType {
     Diff,
 }
 
-/// The result of a dry run. It names objects and fields, and never contains their values.
+/// The result of a dry run. It names objects and fields, and has only the values that a timeline has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DryRunReport {
@@ -60,6 +60,12 @@ pub struct DryRunReport {
     /// The number of serving Sites from which the plan removes objects.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub reduced_sites: i64,
+    /// The number of tenants without a symptom that the undo changes only with `spec.confirmPlan`.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub consent_count: i64,
+    /// The first 20 of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consent: Vec<TenantConsent>,
     /// Identifies the writes of the plan, for `spec.confirmPlan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
@@ -76,6 +82,20 @@ impl DryRunReport {
         };
         Vec::from_iter(self.counts.chunk_by(|a, b| a.outcome == b.outcome).map(total)).join(", ")
     }
+}
+
+/// A tenant that shows no symptom, and that an undo would change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TenantConsent {
+    /// The name of the Site.
+    pub site: String,
+    /// Why it needs its own consent. Example: `has later work`.
+    pub cause: String,
+    /// What the undo would do to its objects, in up to five lines.
+    pub values: Vec<String>,
+    /// Its entries since the undone ones, newest first and in up to five lines.
+    pub later_work: Vec<String>,
 }
 
 /// Sites with the same plan.

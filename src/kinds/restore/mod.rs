@@ -179,7 +179,8 @@ pub struct RestoreSpec {
     )]
     pub replace: bool,
     /// The value of `status.report.digest` from a dry run. The Restore then makes no write
-    /// that this plan lacks. A Site that now needs another one fails. Example: `9f86d081884c7d65`.
+    /// that this plan lacks. A Site that now needs another one fails. An undo needs it for the tenants in
+    /// `status.report.consent`. Example: `9f86d081884c7d65`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub confirm_plan: Option<String>,

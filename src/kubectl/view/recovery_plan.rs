@@ -9,8 +9,8 @@ use super::{report, tasks};
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, listed, with_command};
 use crate::kinds::{
-    ClaimSource, ObjectGroup, ObjectOutcome, PlannedObjects, PlannedSites, RestoreFailure,
-    RestoreStatus,
+    ClaimSource, DryRunReport, ObjectGroup, ObjectOutcome, PlannedObjects, PlannedSites,
+    RestoreFailure, RestoreStatus,
 };
 
 /// A longer table of objects gets one row for each kind.
@@ -23,10 +23,33 @@ pub fn render(status: &RestoreStatus, is_wide: bool, reader: &Reader) -> String 
     let report = status.report.clone().unwrap_or_default();
     let impact = impact(report.interrupted_sites, report.reduced_sites);
 
-    match is_wide {
-        true => impact + &details(status, &report.totals(), reader),
-        false => impact + &summary(status, &report.sites.unwrap_or_default(), reader),
+    let plan = match is_wide {
+        true => details(status, &report.totals(), reader),
+        false => summary(status, report.sites.as_deref().unwrap_or_default(), reader),
+    };
+    impact + &plan + &consent(&report)
+}
+
+/// Shows the tenants without a symptom. It comes last, so that it stands beside the question.
+fn consent(report: &DryRunReport) -> String {
+    let mut text = String::new();
+    for it in report.consent.iter().take(MAX_NAMED) {
+        text += &format!("! {} shows no symptom, and {}\n", it.site, printable(&it.cause));
+        let values = it.values.iter().map(|line| ("the undo", line));
+        for (label, line) in values.chain(it.later_work.iter().map(|line| ("since then", line))) {
+            text += &format!("    {label}: {}\n", printable(line));
+        }
     }
+
+    let others = Vec::from_iter(report.consent.iter().skip(MAX_NAMED).map(|it| it.site.clone()));
+    if !others.is_empty() {
+        let count = report.consent_count as usize - MAX_NAMED;
+        text += &format!(
+            "! The same holds for {}. To see more, add -o json.\n",
+            screen::names(&others, count, 60)
+        );
+    }
+    text
 }
 
 /// Returns the first line of a plan.

@@ -5,12 +5,15 @@ use super::sites::SitePlans;
 use super::tally::Counts;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::displayed;
-use crate::kinds::{ClaimResult, DryRunReport, ObjectGroup, ObjectOutcome, RestoreFailure};
+use crate::kinds::{
+    ClaimResult, DryRunReport, ObjectGroup, ObjectOutcome, RestoreFailure, TenantConsent,
+};
 use crate::restore::consent::Writes;
 use crate::restore::job;
 
 /// A warning names everyone who gets access, and a refusal its fix, so those may be longer.
 const MAX_MESSAGE_BYTES: usize = 400;
+const MAX_CONSENTS: usize = 20;
 
 /// What a plan says about one object.
 pub struct Row {
@@ -58,6 +61,7 @@ pub struct Listed {
     pub is_reduced: bool,
     /// Whether it is a revert to what the objects have already.
     pub is_pointless: bool,
+    pub consent: Option<TenantConsent>,
 }
 
 #[derive(Default)]
@@ -70,6 +74,8 @@ pub struct Report {
     sites: SitePlans,
     interrupted_sites: i64,
     reduced_sites: i64,
+    consent_count: i64,
+    consent: Vec<TenantConsent>,
 }
 
 impl Report {
@@ -86,6 +92,9 @@ impl Report {
         self.writes.append(listed.writes);
         self.interrupted_sites += i64::from(listed.is_interrupted);
         self.reduced_sites += i64::from(listed.is_reduced);
+        self.consent_count += i64::from(listed.consent.is_some());
+        self.consent.extend(listed.consent);
+        self.consent.truncate(MAX_CONSENTS);
     }
 
     pub fn add(&mut self, Row { key, outcome, message, command, is_warning, is_counted }: Row) {
@@ -117,6 +126,8 @@ impl Report {
             sites: Some(std::mem::take(&mut self.sites).finish()),
             interrupted_sites: self.interrupted_sites,
             reduced_sites: self.reduced_sites,
+            consent_count: self.consent_count,
+            consent: std::mem::take(&mut self.consent),
             ..DryRunReport::default()
         }
     }

@@ -6,11 +6,11 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ObjectOutcome::{
     self, Create, Refuse, Remove, Restart, Revert, Run, Skip, Unchanged,
 };
-use crate::kinds::{Reason, Site, names};
+use crate::kinds::{Reason, Site, TenantConsent, names};
 use crate::restore::action::Action;
 use crate::restore::action::rules::{Differing, Sites};
 use crate::restore::archive::Plan;
-use crate::restore::job::{Job, JobScope};
+use crate::restore::job::{Job, JobScope, Unflagged};
 use crate::restore::objects::owners::resolve_external;
 use crate::restore::plan;
 use crate::restore::plan::live::Live;
@@ -117,6 +117,13 @@ async fn list_plan(
     list_steps(context, &plan, &planned, listed);
     // Consent covers only what was shown.
     listed.writes = writes;
+    let consent = planned.needs_consent.clone().zip(job.follow_up.unflagged.clone());
+    listed.consent = consent.map(|(cause, Unflagged { later_work, values })| TenantConsent {
+        site: job.name.clone(),
+        cause,
+        values,
+        later_work,
+    });
     Box::pin(list_consequences(&reads, &observed, &planned, listed)).await?;
 
     let has_work = plan.items().any(|(key, _)| observed.has_work(key));

@@ -83,6 +83,8 @@ pub async fn site(planner: &Planner<'_>) -> Answer<SitePlan> {
         }
         Err(interrupted) => return Err(interrupted),
     }
+
+    planned.needs_consent = planner.needs_consent(&planned);
     Ok(planned)
 }
 
@@ -194,6 +196,16 @@ impl Planner<'_> {
             }
         }
         Ok(contents)
+    }
+
+    /// An undo may well have the wrong ID if its tenant is well, and has moved on since.
+    fn needs_consent(&self, planned: &SitePlan) -> Option<String> {
+        let unflagged = self.job.follow_up.unflagged.as_ref().filter(|_| !planned.has_begun)?;
+        let mut created = planned.with_action(Action::Create);
+        let grants = created.any(|key| self.plan.index.grants.contains_key(key));
+
+        let changes = grants || planned.changes().next().is_some();
+        (changes && !unflagged.later_work.is_empty()).then(|| "has later work".to_owned())
     }
 
     /// A rollback puts its own swaps before the gate.

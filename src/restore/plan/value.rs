@@ -29,6 +29,8 @@ pub struct SitePlan {
     pub interrupts: bool,
     /// Whether an earlier attempt has written something.
     pub has_begun: bool,
+    /// Why a tenant without a symptom needs the plan's digest. It is a predicate.
+    pub needs_consent: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -182,6 +184,9 @@ impl SitePlan {
         all.extend(swapped.map(|key| (key.clone(), Write::WithSwap)));
         all.extend(self.restarted().map(|key| (key.clone(), Write::Restart)));
         all.extend(self.hooks.iter().map(|key| (key.clone(), Write::Run)));
+
+        let unflagged = job.follow_up.unflagged.iter().filter(|_| self.needs_consent.is_some());
+        all.extend(unflagged.map(|it| (plan.index.site_key.clone(), Write::Unflagged(&it.values))));
         all
     }
 

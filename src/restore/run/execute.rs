@@ -15,7 +15,7 @@ use crate::restore::action::facts::Disk;
 use crate::restore::action::rules::{Archive, Differing};
 use crate::restore::archive::Plan;
 use crate::restore::backups;
-use crate::restore::consent::UNCONFIRMED;
+use crate::restore::consent::{NEEDS_CONSENT, UNCONFIRMED};
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::plan::live::Live;
@@ -61,6 +61,12 @@ impl<'a> Executor<'a> {
         };
         let mut planned = Box::pin(plan::site(&live.planner(&observed, progress))).await?;
 
+        if let (None, Some(why)) = (&self.context.confirmed, &planned.needs_consent) {
+            let why = format!(
+                "nothing was changed, because the tenant shows no symptom, and {why}. {NEEDS_CONSENT}"
+            );
+            return Err(Interrupted::failed(self.job, Reason::ConsentNeeded, why));
+        }
         if let Some(confirmed) = &self.context.confirmed
             && let Some(key) = planned.confine(confirmed, self.job, plan)
         {

@@ -19,6 +19,9 @@ pub(super) mod site;
 
 #[cfg(test)]
 mod tests;
+pub(super) mod unflagged;
+
+use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
 
@@ -66,10 +69,12 @@ pub async fn choose(
     let mut changed = vec![];
     let mut skipped = Skipped::default();
     let mut unmatched = undo.include.to_vec();
+    let mut to_review = BTreeSet::new();
     let parts = stream::iter(sites)
         .map(|site| async move { SiteUndo::open(undo, site).await?.choose().await });
     let mut parts = parts.buffered(MAX_IN_FLIGHT);
     while let Some(part) = parts.next().await.transpose()? {
+        to_review.extend(part.may_need_consent.then(|| part.gaps.site.name.clone()));
         choice.chosen.extend(part.choice.chosen);
         choice.reversals.extend(part.choice.reversals);
         choice.failures.extend(part.choice.failures);
@@ -83,6 +88,11 @@ pub async fn choose(
         }
         unmatched.retain(|selector| !part.restored.iter().any(|key| matches(selector, key)));
     }
+    let mut unflagged = Box::pin(unflagged::find(undo, &to_review)).await?;
+    for chosen in &mut choice.chosen {
+        chosen.follow_up.unflagged = unflagged.remove(&chosen.site.name);
+    }
+
     let mut of_fleet = notices::of_gaps(&gaps);
     of_fleet.extend(before.notice("before").into_iter().chain(after.notice("after")));
     of_fleet.extend(skipped.notices().chain(notices::changed(&changed)));

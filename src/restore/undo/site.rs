@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::changes;
 use super::changes::reads::{self, Scope};
 use super::changes::recorded::{self, Recorded};
 use super::databases::{self, LiveMember};
@@ -12,7 +11,8 @@ use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
 use super::notices::{self, Remedy, SiteGaps};
 use super::replayed::Uncertain;
-use super::{failures, observe, other_entries};
+use super::unflagged::is_flagged;
+use super::{changes, failures, observe, other_entries};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Routine, classify};
@@ -22,6 +22,7 @@ use crate::journal::read::{Journal, Query};
 use crate::kinds::{HealthState, Reason, RestoreFailure, Site, Time, names};
 use crate::restore::ending::Ending;
 use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
+use crate::restore::plan::value::acts_by_itself;
 use crate::restore::source::selection::{Choice, Chosen, SiteReversal, SourceError, store_error};
 use crate::restore::tenants::Verdicts;
 use crate::store::{CatalogueEntry, Identity};
@@ -73,6 +74,8 @@ pub struct Part {
     pub outside: Vec<(ObjectKey, Time)>,
     /// Whether the period has changes.
     pub has_changes: bool,
+    /// Whether its tenant is not flagged, and may get more than missing data back.
+    pub may_need_consent: bool,
 }
 
 fn is_app(key: &ObjectKey) -> bool {
@@ -199,6 +202,12 @@ impl<'a> SiteUndo<'a> {
         // The archive has unselected objects too, because a selected workload brings its PVCs.
         let has_work = planned.follow_up.has_writes()
             || selected.restored.iter().any(|it| undo.is_selected(&it.key));
+        let is_sensitive =
+            |it: &&Version| acts_by_itself(&it.key) || it.key.is_rbac() || it.key.is_pvc();
+        let may_change = undo.source.revert
+            || planned.follow_up.has_writes()
+            || !planned.overwrites.is_empty()
+            || selected.restored.iter().any(is_sensitive);
         if has_work {
             planned.follow_up.reversal =
                 choice.reversals.pop().map(|it| (it.reversal, it.keep_seconds));
@@ -233,6 +242,7 @@ impl<'a> SiteUndo<'a> {
         let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {
             has_changes: self.journal.has(Origin::Change, &period),
+            may_need_consent: has_work && may_change && !is_flagged(&self.site),
             outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),

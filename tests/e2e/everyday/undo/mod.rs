@@ -9,6 +9,7 @@ mod change_faults;
 mod changes;
 mod churn;
 mod closing;
+mod consent;
 mod entries;
 mod fences;
 mod from_backup;

@@ -66,6 +66,12 @@ impl Planned {
         Some(Self { cluster, plan, has_passed, log, earlier })
     }
 
+    /// Returns the flag that a script adds if the plan changes a tenant without a symptom.
+    pub fn consent(&self) -> Option<String> {
+        let report = &self.plan["report"];
+        report["consent"].is_array().then(|| format!("--confirm={}", text(&report["digest"])))
+    }
+
     /// Returns the plan and the status of the Restore.
     #[track_caller]
     pub fn check(mut self, code: i32, output: &str) -> [Value; 2] {
