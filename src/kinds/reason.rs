@@ -959,7 +959,7 @@ reasons! {
     LegalHoldOmitted: Some("Place the hold again, or confirm with `kubectl reprieve legal-hold SITE --lift`."),
     /// The backup store has an approved request that has not ended, and the cluster does not.
     ScheduledRequestLost: Some("Request the deletion again, unless the operator does. If it is no longer wanted, cancel the new request."),
-    /// A recovery would take a workload, a Service or a PVC from a tenant, or stop what could not start again.
+    /// A write could not be taken back, because it would lose data, take another tenant's host, or stop what could not start again.
     WouldHarmTenant: Some("Check the ID or the time that you gave. The message names the way on."),
     /// An undo would change a tenant that shows no symptom, and its plan was not confirmed.
     ConsentNeeded: Some("Check the ID. To go on, pass the digest of a dry run with `--confirm`, or in `spec.confirmPlan`."),

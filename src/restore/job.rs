@@ -51,9 +51,6 @@ pub struct FollowUp {
     /// The objects that a DeletionPolicy declares as the state of stateful software.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub state: Vec<ObjectKey>,
-    /// The added objects that stay because of later work.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub built_on: Vec<ObjectKey>,
     /// What the journal must remember once the gate has passed the plan, and for how many seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reversal: Option<(Reversal, i64)>,

@@ -261,6 +261,7 @@ impl Reconciler {
             volumes: VolumeIndex::default(),
             options: Options::of(restore),
             references: Arc::default(),
+            addresses: Default::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
             confirmed: None,

@@ -10,7 +10,8 @@ use super::disks::volumes::{claim_templates, is_created_by};
 use super::key::ObjectKey;
 use super::managers::created_by_us;
 use super::readiness::{is_finished, readiness};
-use super::third_party::Controller;
+use super::request_path::addresses_of;
+use super::third_party::{Controller, Pods, rules_of};
 use super::uses::{required_by, used_by};
 use crate::kinds::Time;
 
@@ -24,7 +25,7 @@ pub enum Role {
     Autoscaler,
     /// A PVC that has data.
     Claim,
-    /// A custom resource with a number of replicas.
+    /// A custom resource with a number of replicas, or with a switch that stops its Pods.
     Operated,
 }
 
@@ -37,6 +38,12 @@ pub struct Outline {
     pub is_restored: bool,
     pub is_deleting: bool,
     pub has_ready_pod: bool,
+    /// Whether a custom resource tells its operator to stop the Pods, and to keep their data.
+    pub is_stopped: bool,
+    /// Whether a Service has an address outside the cluster.
+    pub is_public: bool,
+    /// The hosts of a route, each with a path.
+    pub addresses: BTreeSet<String>,
     /// The custom resource that controls it.
     pub owner: Option<ObjectKey>,
     /// For an autoscaler, the minimum.
@@ -78,6 +85,27 @@ fn has_builtin_workload(pod: &Value) -> bool {
         })
 }
 
+/// The fields of a spec that count Pods, apart from those in the table of third-party kinds.
+const COUNTS: [&str; 5] =
+    ["replicas", "instances", "numberOfInstances", "minReplicas", "minReplicaCount"];
+
+fn count_fields(key: &ObjectKey) -> impl Iterator<Item = &'static str> {
+    let described = match rules_of(key).pods {
+        Some(Pods::Field(name)) => Some(name),
+        _ => None,
+    };
+    described.into_iter().chain(COUNTS)
+}
+
+/// Some operators have a list of instance sets, each with its own replicas.
+fn replicas_of(key: &ObjectKey, spec: &Value) -> Option<i64> {
+    let sets = spec["instances"].as_array();
+    let sum = sets.map(|all| {
+        all.iter().map(|it| it["replicas"].as_i64().unwrap_or(1)).fold(0, i64::saturating_add)
+    });
+    count_fields(key).find_map(|it| spec[it].as_i64()).or(sum)
+}
+
 fn role_of(key: &ObjectKey, object: &Value) -> Option<Role> {
     let spec = &object["spec"];
     Some(match (key.group.as_str(), key.kind.as_str()) {
@@ -89,7 +117,8 @@ fn role_of(key: &ObjectKey, object: &Value) -> Option<Role> {
         | ("gateway.networking.k8s.io", "HTTPRoute" | "GRPCRoute") => Role::Route,
         ("autoscaling", _) | ("keda.sh", "ScaledObject") => Role::Autoscaler,
         (group, _)
-            if group.contains('.') && (spec["replicas"].is_i64() || spec["instances"].is_i64()) =>
+            if group.contains('.')
+                && (replicas_of(key, spec).is_some() || rules_of(key).stop.is_some()) =>
         {
             Role::Operated
         }
@@ -138,8 +167,11 @@ impl Outline {
             has_ready_pod: number(&object["status"], &["readyReplicas", "numberReady"]) > Some(0)
                 || key.is("", "Pod") && readiness(object).is_ready(),
             owner: Controller::of(object).map(|it| it.key),
-            replicas: number(spec, &["replicas", "instances", "minReplicas", "minReplicaCount"])
-                .unwrap_or(1),
+            replicas: replicas_of(key, spec).unwrap_or(1),
+            is_stopped: rules_of(key).stop.is_some_and(|it| it.is_set_on(object)),
+            is_public: role == Role::Service
+                && (spec["type"] == "LoadBalancer" || spec["type"] == "NodePort"),
+            addresses: addresses_of(key, object),
             max_replicas: number(spec, &["maxReplicas", "maxReplicaCount"]).unwrap_or(i64::MAX),
             labels: labels
                 .into_iter()
@@ -189,14 +221,14 @@ impl Outline {
         let Some(path) = path.strip_prefix("spec.") else { return };
         let sets = self.set.as_mut().zip(earlier.set.as_ref());
         match path {
-            "replicas" | "instances" | "minReplicas" | "minReplicaCount" => {
+            _ if count_fields(&self.key).any(|it| path.split('.').next() == Some(it)) => {
                 self.replicas = earlier.replicas
             }
             "maxReplicas" | "maxReplicaCount" => self.max_replicas = earlier.max_replicas,
             _ if path.starts_with("selector") || path.starts_with("template.metadata.labels") => {
                 self.labels.clone_from(&earlier.labels)
             }
-            _ if path.starts_with("template.spec") || self.role == Role::Route => {
+            _ if path.starts_with("template.spec") => {
                 self.template.clone_from(&earlier.template);
                 self.uses.clone_from(&earlier.uses);
             }

@@ -46,10 +46,6 @@ pub(crate) enum Command<'a> {
         site_ids: &'a [&'a str],
         flags: UndoFlags,
     },
-    /// Requests the deletion of a Site.
-    Request {
-        id: &'a str,
-    },
     Cancel {
         request: &'a str,
     },
@@ -105,7 +101,7 @@ impl fmt::Display for Command<'_> {
             Self::FromBin { id, volumes } => {
                 of_site("bin restore", id, None) + &each("volume", volumes)
             }
-            Self::Request { id } => of_site("request site", id, None) + " --reason TEXT",
+
             Self::Undo { restore } => format!("{PLUGIN} rollback --undo {restore}"),
             Self::UndoEntries { ids, site_ids, flags } => {
                 let mut command = format!("{PLUGIN} undo {}", ids.join(" "));

@@ -29,6 +29,9 @@ pub struct WatchedTenant {
     /// True if it had damage already, so that only an outage counts against the recovery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_risk: bool,
+    /// The Services that had a ready endpoint, and must keep one. Empty if it had damage already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
     /// Set if it has stopped serving. No further serving tenant is changed then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<CausedOutage>,

@@ -23,6 +23,7 @@ use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::request_path::{Link, addresses_of, link_of};
 use crate::cluster::objects::third_party::{deployers_of, rules_of};
 use crate::cluster::objects::transient::follows_pods;
 use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
@@ -63,6 +64,8 @@ pub struct Index {
     pub deployers: BTreeSet<ObjectKey>,
     /// The access that restoring each of these objects grants.
     pub grants: BTreeMap<ObjectKey, String>,
+    /// The hosts and paths of each route.
+    pub addresses: BTreeMap<ObjectKey, BTreeSet<String>>,
     /// The replicated databases.
     pub databases: BTreeMap<ObjectKey, Database>,
     /// Whether the objects are stored in restore order, so that one pass is enough.
@@ -205,6 +208,7 @@ impl IndexBuilder {
             deployers: BTreeSet::new(),
             databases: BTreeMap::new(),
             grants: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             ordered: true,
             notices: vec![],
             not_proved: vec![],
@@ -264,6 +268,9 @@ impl IndexBuilder {
         databases::record(&mut self.index.databases, entry);
         self.index.deployers.extend(deployers_of(entry.object.get()));
         self.index.grants.extend(super::grants::of_entry(entry).map(|it| (key.clone(), it)));
+        if link_of(&key.group, &key.kind) == Some(Link::Route) {
+            self.index.addresses.insert(key.clone(), addresses_of(key, &entry.object()));
+        }
         let mut item = Item::of(entry, &self.site, &self.rules);
         item.api_version = self.api_version(entry.api_version());
         if *key == self.index.site_key {

@@ -24,6 +24,12 @@ impl Tenant {
         self
     }
 
+    /// Whether a workload should have Pods.
+    pub fn runs(&self, workload: &Outline) -> bool {
+        let owner = workload.owner.as_ref().and_then(|it| self.0.get(it));
+        workload.replicas > 0 && owner.is_none_or(|it| !it.is_stopped)
+    }
+
     pub fn all(&self, role: Role) -> impl Iterator<Item = &Outline> + Clone {
         self.0
             .values()
@@ -35,11 +41,7 @@ impl Tenant {
 pub struct Proposal {
     /// The objects that are created or overwritten, as they will be.
     pub writes: BTreeMap<ObjectKey, Option<Outline>>,
-    /// The objects that are known to have existed before the undone events.
-    pub earlier: BTreeSet<ObjectKey>,
     pub removals: BTreeSet<ObjectKey>,
-    /// The objects that were added together with those, and stay because of later work.
-    pub built_on: Vec<ObjectKey>,
     pub restarts: BTreeSet<ObjectKey>,
     /// The PVCs whose workloads stop.
     pub swaps: BTreeMap<ObjectKey, Swap>,
@@ -48,6 +50,7 @@ pub struct Proposal {
     pub consent: Consent,
     pub stuck_pods: Vec<StuckPod>,
     pub dead_disks: Vec<DeadDisk>,
+    pub foreign_addresses: Vec<ForeignAddress>,
 }
 
 impl Proposal {
@@ -93,6 +96,14 @@ pub enum Stuck {
     OnNode(String),
     Overdue,
     Unmanaged,
+}
+
+/// A host and a path that a route would get, although a route outside the Site has them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForeignAddress {
+    pub route: ObjectKey,
+    pub address: String,
+    pub holder: ObjectKey,
 }
 
 /// A volume on which a workload could not start.

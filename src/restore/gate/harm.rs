@@ -1,10 +1,9 @@
 //! Why the gate refuses a plan, and the way on. Pure.
 
-use super::facts::{DeadDisk, Stuck, StuckPod};
+use super::facts::{DeadDisk, ForeignAddress, Stuck, StuckPod};
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::format::{listed, shell_word};
+use crate::kinds::format::listed;
 use crate::kinds::{Command, Timeline};
-use crate::restore::serving::path_of;
 
 const MAX_NAMED: usize = 5;
 const RETAIN_CLAIMS: &str =
@@ -12,14 +11,7 @@ const RETAIN_CLAIMS: &str =
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Harm {
-    LosesWorkload(ObjectKey),
-    LosesEndpoints(ObjectKey),
-    /// This Service or route is removed, although what is behind it stays.
-    LosesAccess(ObjectKey),
-    LaterWork {
-        removed: ObjectKey,
-        kept: ObjectKey,
-    },
+    TakesAddress(ForeignAddress),
     DeletesClaim {
         claim: ObjectKey,
         cause: ObjectKey,
@@ -29,6 +21,8 @@ pub enum Harm {
     DropsTerminating {
         claims: Vec<ObjectKey>,
         swapped: Vec<ObjectKey>,
+        /// The workload that would stop, or its custom resource.
+        cause: ObjectKey,
     },
     MixesVolumes {
         claim: ObjectKey,
@@ -70,19 +64,24 @@ impl Harm {
         }
     }
 
+    /// Returns the object without whose write or restart the rest is harmless.
+    pub fn object(&self) -> Option<&ObjectKey> {
+        match self {
+            Self::TakesAddress(ForeignAddress { route: cause, .. })
+            | Self::DeletesClaim { cause, .. }
+            | Self::DropsTerminating { cause, .. } => Some(cause),
+            _ => None,
+        }
+    }
+
     /// Says what would happen, in words that follow "because".
     pub fn describe(&self, site: &str) -> String {
         match self {
-            Self::LosesWorkload(key) => {
-                format!("{site} would be left without its workload {}", path_of(key))
+            Self::TakesAddress(ForeignAddress { address, holder, .. }) => {
+                format!(
+                    "{site} would take the address {address} from {holder}, which is not in its Site"
+                )
             }
-            Self::LosesEndpoints(key) => format!("{site} would have no Pod behind {key}"),
-            Self::LosesAccess(key) => {
-                format!("{site} would be left without {key}, through which it serves")
-            }
-            Self::LaterWork { removed, kept } => format!(
-                "{site} would lose {removed}, although later work builds on {kept}, which was added with it"
-            ),
             Self::DeletesClaim { claim, cause, .. } => format!(
                 "{cause} would delete PVCs of {site}, such as {}, by scaling in",
                 claim.claim_name()
@@ -120,13 +119,7 @@ impl Harm {
     }
 
     /// Returns the whole message. `by_name` says how to replace only some PVCs, if a flag does not.
-    pub fn refusal(
-        &self,
-        site: &str,
-        id: &str,
-        naming: Naming,
-        by_name: Option<Command<'_>>,
-    ) -> String {
+    pub fn refusal(&self, site: &str, naming: Naming, by_name: Option<Command<'_>>) -> String {
         let flags = |claims: &[ObjectKey]| -> String {
             let flag = if naming == Naming::Object { "--object pvc/" } else { "--claim " };
             claims.iter().map(|it| format!(" {flag}{}", it.claim_name())).collect()
@@ -135,23 +128,19 @@ impl Harm {
         // The flag also selects, and a password must return with its volume.
         let passwords = if naming == Naming::Object { " --object secret" } else { "" };
         let way_on = match self {
-            Self::LosesWorkload(_)
-            | Self::LosesEndpoints(_)
-            | Self::LosesAccess(_)
-            | Self::LaterWork { .. } => format!(
-                "Check what you have selected, and use kubectl if only that object should go. Deleting a tenant needs a DeletionRequest: `{}`",
-                Command::Request { id }
-            ),
+            Self::TakesAddress(_) => {
+                "If that address should move, give the other route another one, and try again"
+                    .to_owned()
+            }
             Self::DeletesClaim { set: Some(set), .. } => format!(
                 "To keep those PVCs, run `kubectl patch statefulset {} -n {} -p '{RETAIN_CLAIMS}'`, and try again",
                 set.name,
                 set.namespace.as_deref().unwrap_or_default()
             ),
-            Self::DeletesClaim { cause, .. } => format!(
-                "To recover everything else, add --exclude {} to an undo, or name the other objects with --object",
-                shell_word(&cause.to_string())
-            ),
-            Self::DropsTerminating { claims, swapped } if naming == Naming::Claim => {
+            Self::DeletesClaim { .. } => {
+                "If it must shrink, save those PVCs, and edit it yourself".to_owned()
+            }
+            Self::DropsTerminating { claims, swapped, .. } if naming == Naming::Claim => {
                 format!("Name all of these PVCs:{}{}", flags(swapped), flags(claims))
             }
             Self::DropsTerminating { .. } => {

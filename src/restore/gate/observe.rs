@@ -38,7 +38,9 @@ pub async fn tenants(
     let mut kinds =
         Vec::from_iter(KINDS.map(|(version, kind, plural)| api_kind(version, kind, plural, true)));
     let mut known = BTreeSet::new();
-    for key in touched {
+    let routes = ["HTTPRoute", "GRPCRoute"]
+        .map(|it| ObjectKey::new("gateway.networking.k8s.io", it, None, ""));
+    for key in touched.iter().copied().chain(&routes) {
         let is_custom =
             key.group.contains('.') && key.group != "networking.k8s.io" && !key.is_rbac();
         if is_custom && known.insert(key.qualified_kind()) {

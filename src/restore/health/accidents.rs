@@ -7,7 +7,7 @@ use super::facts::is_open;
 use crate::journal::timeline::entries::{Entry, without_tenant};
 use crate::journal::timeline::parts::{MAX_PAUSE_SECONDS, Part};
 use crate::kinds::{Accident, EntryId, HealthState, TimelineAction as Action};
-use crate::restore::timeline::describe::{Refusals, command, is_destructive};
+use crate::restore::timeline::describe::{command, is_destructive};
 
 const MAX_ACCIDENTS: usize = 50;
 const MAX_NAMED: usize = 10;
@@ -48,7 +48,7 @@ fn are_alike(
 pub fn find(
     verdicts: &BTreeMap<String, Verdict>,
     entries: &[Entry],
-    refusals: &Refusals,
+
     names_sites: bool,
 ) -> Vec<Accident> {
     let mut companions: HashMap<EntryId, Vec<EntryId>> = HashMap::new();
@@ -103,7 +103,7 @@ pub fn find(
 
         let members = Vec::from_iter(members.into_iter().map(|at| all[at].0));
         let found = members.chunks(MAX_ENTRIES);
-        accidents.extend(found.filter_map(|it| describe(it, verdicts, refusals, names_sites)));
+        accidents.extend(found.filter_map(|it| describe(it, verdicts, names_sites)));
         if accidents.len() >= MAX_ACCIDENTS {
             break;
         }
@@ -114,7 +114,7 @@ pub fn find(
 fn describe(
     entries: &[&Entry],
     verdicts: &BTreeMap<String, Verdict>,
-    refusals: &Refusals,
+
     names_sites: bool,
 ) -> Option<Accident> {
     let state = |part: &Part| verdicts.get(&part.site.name).map(|it| it.serving.state);
@@ -160,8 +160,6 @@ fn describe(
         parts().filter(is_hit).map(|it| (&it.site.name, it.site.id.as_str())).collect();
     let spares_some = parts().any(|it| !sites.contains_key(&it.site.name));
     let named = Vec::from_iter(sites.values().copied().filter(|_| names_sites || spares_some));
-    let removes = parts().filter(is_hit).all(|it| !refusals.contains_key(&it.first().hash));
-
     alike.retain(|it| !sites.contains_key(it));
 
     (!entries.is_empty()).then(|| Accident {
@@ -170,6 +168,6 @@ fn describe(
         entries: entries.iter().map(|it| it.id().to_string()).collect(),
         site_count: sites.len() as i64,
         sites: sites.keys().take(MAX_NAMED).map(|it| (*it).clone()).collect(),
-        command: command(&entries, &named, removes),
+        command: command(&entries, &named),
     })
 }

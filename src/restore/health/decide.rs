@@ -81,13 +81,11 @@ pub fn verdict(facts: &Facts<'_>) -> Verdict {
     verdict.serving.next_step = match suspects.is_empty() {
         true => own_step.or_else(|| without_entry(facts)),
         false => {
-            let removes =
-                events.iter().all(|it| !facts.refusals.contains_key(&it.part.first().hash));
             let is_guess = proven.is_empty();
             Some(NextStep {
                 purpose: if is_guess { "if its suspect is the cause" } else { "to undo that" }
                     .to_owned(),
-                command: command(&suspects, &[&facts.site.spec.id], removes),
+                command: command(&suspects, &[&facts.site.spec.id]),
             })
         }
     };

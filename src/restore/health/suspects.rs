@@ -9,7 +9,6 @@ use crate::journal::timeline::event::Event;
 use crate::kinds::{Reach, Time, TimelineAction as Action};
 use crate::restore::gate::decide::service::selects;
 use crate::restore::serving::facts::{Problem, Symptom};
-use crate::restore::timeline::describe::Refusal;
 
 /// A tenant that has served for this long after an event was not hurt by it, unless its symptom says so.
 const LEAD_SECONDS: i64 = 300;
@@ -78,8 +77,7 @@ impl<'f, 'a> Search<'f, 'a> {
         let is_candidate = |it: &Open<'_>| {
             // A Restore that began during the trouble has tried to end it.
             let is_repair = it.event.writer.is_reprieve() && it.part.first().time > since;
-            let is_refused =
-                matches!(facts.refusals.get(&it.part.first().hash), Some(Refusal::Whole(_)));
+            let is_refused = facts.refusals.contains_key(&it.part.first().hash);
             !it.event.is_undone && !it.event.is_routine && !is_repair && !is_refused
         };
         let mut candidates = Vec::from_iter(facts.events().filter(is_candidate));

@@ -1,6 +1,7 @@
 //! Answers the planner's questions from the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,6 +11,7 @@ use tokio::sync::OnceCell;
 use super::planner::Planner;
 use super::reads::{Answer, Observed, Reads, Refusal, Source, Trial};
 use crate::cluster::objects::autoscalers::is_autoscaled;
+use crate::restore::gate::addresses::Holders;
 
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
@@ -205,6 +207,13 @@ impl Reads for Live<'_> {
     async fn tenant(&self, touched: &[&ObjectKey]) -> Answer<Tenant> {
         let Some(site) = self.site else { return Ok(Tenant::default()) };
         Ok(tenant(&self.context.cluster, site, touched).await?)
+    }
+
+    async fn routes(&self) -> Answer<(Arc<Holders>, BTreeSet<String>)> {
+        let Some(site) = self.site else { return Ok(Default::default()) };
+        let RestoreContext { addresses, cluster, created, .. } = self.context;
+        let holders = Box::pin(addresses.holders(cluster, &created.to_string())).await?;
+        Ok((holders, site.namespace_names().into_iter().collect()))
     }
 
     async fn refusal(&self, key: &ObjectKey, trial: Trial<'_>) -> Answer<Option<Refusal>> {

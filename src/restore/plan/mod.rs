@@ -1,6 +1,7 @@
 //! Returns the plan of one Site. A dry run prints it, consent hashes it, the gate judges it, and a run
 //! carries it out. After a wait or a conflict, a run plans again.
 
+mod admission;
 pub mod live;
 pub mod objects;
 pub mod observe;
@@ -35,7 +36,7 @@ struct Contents {
     ties: BTreeMap<ObjectKey, Ties>,
 }
 
-/// Fails if the gate refuses the plan.
+/// It leaves out each object that the gate refuses.
 pub async fn site(planner: &Planner<'_>) -> Answer<SitePlan> {
     let Planner { plan, observed, written, swaps, .. } = *planner;
     let mut planned = SitePlan {
@@ -60,31 +61,26 @@ pub async fn site(planner: &Planner<'_>) -> Answer<SitePlan> {
     }
 
     let contents = Box::pin(planner.read_contents(&mut planned)).await?;
-    hold_back(&mut planned, &contents.ties, planner.job, plan);
     planned.has_begun |= planned.steps.values().filter_map(Step::found).any(|it| it.was_written);
 
-    let overwritten = Vec::from_iter(planned.with_action(Action::Overwrite).cloned());
-    let removals = Box::pin(planner.removals(&overwritten)).await?;
-    planned.steps.extend(removals);
-    planned.restarts = Box::pin(planner.restarts(&planned)).await?;
+    let permit = loop {
+        hold_back(&mut planned, &contents.ties, planner.job, plan);
+        let overwritten = Vec::from_iter(planned.with_action(Action::Overwrite).cloned());
+        let removals = Box::pin(planner.removals(&overwritten)).await?;
+        planned.steps.extend(removals);
 
-    let proposal = planner.proposal(&planned, contents.outlines);
-    match Box::pin(planner.admit(&proposal)).await {
-        Ok(permit) => planned.interrupts = permit.interrupts,
-        // Missing objects come back although their readers must not be restarted.
-        Err(Interrupted::Failed(harms)) if planned.only_creates() => {
-            let rest = Proposal { restarts: Default::default(), ..proposal };
-            planned.interrupts = Box::pin(planner.admit(&rest)).await?.interrupts;
-            for restart in planned.restarts.values_mut().filter(|it| it.action == Action::Restart) {
-                let why = format!("is not restarted: {}", harms[0].message);
-                restart.action = Action::Refuse(Reason::RestartNeeded, why);
-                restart.command = None;
-            }
+        let mut restarts = Box::pin(planner.restarts(&planned)).await?;
+        restarts.extend(
+            planned.restarts.extract_if(.., |_, it| matches!(it.action, Action::Refuse(..))),
+        );
+        planned.restarts = restarts;
+        if let Some(permit) = Box::pin(planner.admit(&mut planned, &contents.outlines)).await? {
+            break permit;
         }
-        Err(interrupted) => return Err(interrupted),
-    }
+    };
 
-    planned.needs_consent = planner.needs_consent(&planned);
+    planned.interrupts = permit.interrupts;
+    planned.needs_consent = planner.needs_consent(&planned, &permit);
     Ok(planned)
 }
 
@@ -196,36 +192,5 @@ impl Planner<'_> {
             }
         }
         Ok(contents)
-    }
-
-    /// An undo may well have the wrong ID if its tenant is well, and has moved on since.
-    fn needs_consent(&self, planned: &SitePlan) -> Option<String> {
-        let unflagged = self.job.follow_up.unflagged.as_ref().filter(|_| !planned.has_begun)?;
-        let mut created = planned.with_action(Action::Create);
-        let grants = created.any(|key| self.plan.index.grants.contains_key(key));
-
-        let changes = grants || planned.changes().next().is_some();
-        (changes && !unflagged.later_work.is_empty()).then(|| "has later work".to_owned())
-    }
-
-    /// A rollback puts its own swaps before the gate.
-    fn proposal(&self, planned: &SitePlan, mut outlines: BTreeMap<ObjectKey, Outline>) -> Proposal {
-        let mut proposal = self.proposal_to_remove(&planned.steps);
-        proposal.restarts.extend(planned.restarted().cloned());
-        proposal.dead_disks.clone_from(&planned.swap.dead_disks);
-        for key in planned.with_action(Action::Overwrite) {
-            proposal.writes.insert(key.clone(), outlines.remove(key));
-        }
-
-        // Of all that is created, only an autoscaler can do harm by itself.
-        let created = planned.with_action(Action::Create).filter_map(|key| outlines.remove(key));
-        let created = Vec::from_iter(created);
-        if proposal.needs_tenant() || created.iter().any(|it| it.role == Role::Autoscaler) {
-            proposal.writes.extend(created.into_iter().map(|it| (it.key.clone(), Some(it))));
-        }
-
-        let swapped = planned.steps.iter().filter(|(_, it)| matches!(it.action, Action::Swap(_)));
-        proposal.returning.extend(swapped.map(|(key, _)| key.clone()).filter(ObjectKey::is_pvc));
-        proposal
     }
 }

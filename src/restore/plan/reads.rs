@@ -1,6 +1,7 @@
 //! What the planner knows at its start, and what it asks for when a decision depends on it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::Value;
@@ -8,6 +9,7 @@ use serde_json::Value;
 use super::value::Swap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{ClaimResult, Reason, RestoreFailure};
+use crate::restore::gate::addresses::Holders;
 use crate::restore::gate::facts::Tenant;
 use crate::restore::removal::Neighbour;
 use crate::restore::site::attempt::{Interrupted, Saved, Seen};
@@ -95,6 +97,9 @@ pub trait Reads: Sync {
 
     /// It also has the custom kinds of the `touched` objects.
     async fn tenant(&self, touched: &[&ObjectKey]) -> Answer<Tenant>;
+
+    /// Returns the routes of the whole cluster, and the namespaces of this Site.
+    async fn routes(&self) -> Answer<(Arc<Holders>, BTreeSet<String>)>;
 
     /// Tries a write as the identity that will make it.
     async fn refusal(&self, key: &ObjectKey, trial: Trial<'_>) -> Answer<Option<Refusal>>;

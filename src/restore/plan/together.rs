@@ -134,7 +134,8 @@ fn workloads_without_claims(planned: &SitePlan, plan: &Plan) -> Vec<(ObjectKey, 
 fn tied_overwrites(planned: &SitePlan, ties: &BTreeMap<ObjectKey, Ties>) -> Vec<(ObjectKey, Step)> {
     let stays = |key: &ObjectKey| {
         let action = planned.steps.get(key).map(|it| &it.action);
-        matches!(action, Some(Action::Refuse(Reason::Conflict, _))) || is_excluded(planned, key)
+        matches!(action, Some(Action::Refuse(Reason::Conflict | Reason::WouldHarmTenant, _)))
+            || is_excluded(planned, key)
     };
     let staying = Vec::from_iter(ties.iter().filter(|(key, _)| stays(key)));
 

@@ -147,12 +147,6 @@ impl SitePlan {
         self.steps.iter().filter(is_change).map(|(key, _)| key).chain(self.restarted())
     }
 
-    pub fn only_creates(&self) -> bool {
-        let changes =
-            |it: &Step| it.reverts() || matches!(it.action, Action::Remove | Action::Swap(_));
-        self.with_action(Action::Create).next().is_some() && !self.steps.values().any(changes)
-    }
-
     /// Leaves out what a controller would create anyway, such as the Pods of a workload.
     fn writes<'a>(&self, job: &'a Job, plan: &Plan) -> Vec<(ObjectKey, Write<'a>)> {
         let of_step = |(key, step): (&ObjectKey, &Step)| {

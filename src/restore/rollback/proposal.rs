@@ -108,7 +108,7 @@ pub fn refusal(facts: &Facts, volumes: &[RollbackVolume], harm: &Harm) -> String
     });
 
     let naming = if facts.is_part_of_undo() { Naming::Object } else { Naming::Claim };
-    let mut text = harm.refusal(&name, id, naming, by_name);
+    let mut text = harm.refusal(&name, naming, by_name);
     if let (Harm::MixesVolumes { newer, .. }, Some(entry)) = (harm, backup)
         && !entry.has_data_of(&newer[0].claim_name())
     {

@@ -13,7 +13,7 @@ use crate::restore::archive::Plan;
 use crate::restore::job::failure;
 use crate::restore::plan::reads::{Answer, Observed};
 use crate::restore::plan::value::{SitePlan, State};
-use crate::restore::site::attempt::{AttemptProgress, Created, Interrupted};
+use crate::restore::site::attempt::{AttemptProgress, Created};
 
 fn refusal(why: &str) -> Action {
     Action::Refuse(Reason::Conflict, format!("is not removed, because {why}"))
@@ -38,10 +38,6 @@ impl Executor<'_> {
             let planner = reads.planner(observed, progress);
             let now = planner.removals(&[]).await?;
             steps.extend(now.into_iter().filter(|(_, it)| it.action != Action::Remove));
-            match planner.admit(&planner.proposal_to_remove(&steps)).await {
-                Err(Interrupted::Failed(refusal)) => return Ok(refusal),
-                verdict => drop(verdict?),
-            }
         }
 
         // A workload goes before what it uses, which stays if that fails.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::links::{PodNeed, Port, Route, ServicePort, items, needs_of, ports_of};
+use super::links::{PodNeed, Port, Route, ServicePort, needs_of, ports_of};
 use super::start::{Failure, Start, failure_of};
 pub use super::symptom::Symptom;
 use crate::cluster::objects::hold_record::{OriginalState, can_be_marked};
@@ -12,6 +12,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::last_write;
 use crate::cluster::objects::outline::repository;
 use crate::cluster::objects::readiness::{is_finished, readiness, status_changed};
+use crate::cluster::objects::request_path::items;
 use crate::cluster::objects::third_party::Controller;
 use crate::hold::operated::Operated;
 use crate::journal::facts::Instance;
@@ -194,6 +195,8 @@ pub struct Survey {
     pub has_held_workload: bool,
     /// The Services that select nothing, and have never had a ready endpoint.
     pub idle_services: Vec<ObjectKey>,
+    /// Whether each Service that customers may need has a ready endpoint.
+    pub answers: BTreeMap<ObjectKey, bool>,
     /// See [`crate::kinds::Serving::unused_links`].
     pub unused_links: Vec<String>,
 }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::last_write;
+use crate::cluster::objects::request_path::items;
 use crate::kinds::Time;
 
 /// cert-manager adds a route with this label while it orders a certificate.
@@ -36,10 +37,6 @@ impl fmt::Display for Port {
             Self::Name(name) => name.fmt(f),
         }
     }
-}
-
-pub fn items(list: &Value) -> impl Iterator<Item = &Value> + Clone {
-    list.as_array().into_iter().flatten()
 }
 
 pub struct Route {

@@ -3,8 +3,8 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::links::items;
 use super::symptom::Symptom;
+use crate::cluster::objects::request_path::items;
 use crate::kinds::Time;
 
 /// A new Pod or workload may take this long until its containers run.

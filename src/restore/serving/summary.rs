@@ -17,6 +17,7 @@ pub fn survey_of(expected: &Expected, facts: &Facts) -> Survey {
         .iter()
         .filter(|it| !it.has_served && !it.is_alias && workloads_of(facts, it).is_empty());
 
+    let needed = facts.services.iter().filter(|it| !is_optional(facts, it));
     let has_ready_pod =
         !facts.endpoints.is_empty() || facts.workloads.iter().any(|it| it.has_ready_pod);
     let workloads = || facts.workloads.iter();
@@ -28,6 +29,9 @@ pub fn survey_of(expected: &Expected, facts: &Facts) -> Survey {
         has_ready_pod,
         reach: path::reach(facts),
         idle_services: idle.map(|it| it.key.clone()).collect(),
+        answers: needed
+            .map(|it| (it.key.clone(), facts.endpoints.iter().any(|of| of.0 == it.key)))
+            .collect(),
         is_resting,
         stopped: stopped.map(|it| it.key.clone()),
         has_held_workload: workloads().any(|it| it.is_held),

@@ -29,6 +29,7 @@ use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
 use crate::restore::consent::{UNCONFIRMED, Write, Writes};
+use crate::restore::gate::addresses::Addresses;
 use crate::restore::job::{Earlier, Job, JobScope, failure};
 use crate::restore::objects::{Contents, ObjectWriter};
 use crate::restore::volume::Provider;
@@ -81,6 +82,7 @@ pub struct RestoreContext {
     /// The writes of the confirmed plan, if the Restore has one.
     pub confirmed: Option<Arc<Writes>>,
     pub turns: Turns,
+    pub addresses: Addresses,
 }
 
 impl RestoreContext {

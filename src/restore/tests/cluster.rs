@@ -27,6 +27,8 @@ pub struct Cluster {
     /// By the position of their event.
     pub bodies: BTreeMap<u64, (Value, Details)>,
     pub reversals: Vec<Stored>,
+    /// Whether no tenant is flagged.
+    pub is_healthy: bool,
 }
 
 pub fn data_of(object: &Value) -> Data {

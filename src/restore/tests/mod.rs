@@ -4,7 +4,7 @@
 //! - Exit code 0 implies the oracle's state, and "undone" implies an empty plan.
 //! - The order, a repetition and the choice of an ID or a period do not matter.
 //! - Nothing changes outside the undone action.
-//! - No serving Site stops or loses a disk without a refusal (`healthy_fleet.rs`).
+//! - No healthy Site loses a disk, and none stops without its consent (`healthy_fleet.rs`).
 //! - The undo of an undo restores the previous state.
 
 mod cluster;

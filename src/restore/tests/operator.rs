@@ -20,7 +20,7 @@ use crate::restore::database_fixtures::at;
 use crate::restore::undo::changes::reads::Scope;
 use crate::restore::undo::changes::recorded::Recorded;
 use crate::restore::undo::request::Request;
-use crate::restore::undo::{changes, decide};
+use crate::restore::undo::{changes, decide, unflagged};
 use crate::store::Identity;
 
 #[derive(Default)]
@@ -29,6 +29,8 @@ pub struct Plan {
     pub objects: Writes,
     pub has_failed: bool,
     pub refusal: Option<String>,
+    pub needs_consent: bool,
+    pub is_watched: bool,
     pub recoveries: Vec<Recovery>,
     reversals: Vec<Stored>,
 }
@@ -183,10 +185,19 @@ impl Cluster {
         let mut recovery = Recovery::new(site, rules, archive);
         recovery.job.overwrites = planned.overwrites;
         recovery.job.follow_up = planned.follow_up;
+        if self.is_healthy {
+            let timeline = self.timeline();
+            let parts =
+                timeline.iter().flat_map(|entry| entry.parts.iter().map(move |it| (entry, it)));
+            let own = Vec::from_iter(parts.filter(|it| it.1.site.name == site));
+            recovery.job.follow_up.unflagged = Some(unflagged::describe(request, |_| true, &own));
+        }
 
         let outcome = recovery.run(self);
         plan.objects.extend(outcome.writes);
         plan.has_failed |= outcome.has_failed;
+        plan.needs_consent |= outcome.needs_consent;
+        plan.is_watched |= outcome.is_watched;
         plan.refusal = plan.refusal.take().or(outcome.refusal);
         plan.recoveries.push(recovery);
     }

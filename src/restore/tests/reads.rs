@@ -1,6 +1,7 @@
 //! Answers the questions of the real planners from the simulated cluster, which has no Pods and no admission.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::Value;
@@ -14,6 +15,7 @@ use crate::journal::details::Details;
 use crate::journal::facts::{Body, Version};
 use crate::kinds::Reason;
 use crate::restore::archive::Plan;
+use crate::restore::gate::addresses::Holders;
 use crate::restore::gate::facts::Tenant;
 use crate::restore::job::Job;
 use crate::restore::plan::reads::{Answer, Reads, Refusal, Source, Trial};
@@ -127,6 +129,12 @@ impl Reads for Simulated<'_> {
 
     async fn tenant(&self, _: &[&ObjectKey]) -> Answer<Tenant> {
         Ok(self.cluster.tenant(&self.job.name))
+    }
+
+    async fn routes(&self) -> Answer<(Arc<Holders>, BTreeSet<String>)> {
+        let mut holders = Holders::default();
+        self.cluster.objects.values().for_each(|it| holders.add(it));
+        Ok((Arc::new(holders), [self.job.name.clone()].into()))
     }
 
     async fn refusal(&self, _: &ObjectKey, _: Trial<'_>) -> Answer<Option<Refusal>> {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::reads::Simulated;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{ObjectSelector, names};
+use crate::kinds::{ObjectSelector, Reason, names};
 use crate::restore::action::Action;
 use crate::restore::action::decide::reverted;
 use crate::restore::action::rules::Rules;
@@ -21,6 +21,7 @@ use crate::restore::plan::planner::Planner;
 use crate::restore::plan::reads::Observed;
 use crate::restore::site::attempt::{Created, Interrupted, Overwritten};
 use crate::restore::site::verify::seen_of;
+use crate::restore::waves::decide::watch_seconds;
 use crate::restore::{fixtures, plan};
 use crate::store::{RawEntry, journal};
 
@@ -39,8 +40,11 @@ pub struct Recovery {
 pub struct Outcome {
     pub writes: Writes,
     pub has_failed: bool,
-    /// What the gate has said, if it has refused the whole plan.
+    /// What the gate has said, if it has refused a write.
     pub refusal: Option<String>,
+    pub needs_consent: bool,
+    /// Whether the tenant would be watched, and get its values back after an outage.
+    pub is_watched: bool,
 }
 
 impl Recovery {
@@ -115,7 +119,11 @@ fn outcome(cluster: &Cluster, planner: Planner<'_>) -> Outcome {
         Err(Interrupted::Waiting(_, why)) => panic!("a simulated plan waits: {why}"),
     };
 
-    let mut outcome = Outcome::default();
+    let mut outcome = Outcome {
+        needs_consent: planned.needs_consent.is_some(),
+        is_watched: watch_seconds(&planned, planner.plan).is_some(),
+        ..Outcome::default()
+    };
     let mut swaps = Proposal::default();
     for (key, step) in &planned.steps {
         let entry =
@@ -132,6 +140,9 @@ fn outcome(cluster: &Cluster, planner: Planner<'_>) -> Outcome {
             (Action::Remove, _) => None,
             (action, _) => {
                 outcome.has_failed |= matches!(action, Action::Refuse(..));
+                if let Action::Refuse(Reason::WouldHarmTenant, why) = action {
+                    outcome.refusal = Some(why.clone());
+                }
                 continue;
             }
         };

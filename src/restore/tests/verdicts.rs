@@ -56,7 +56,7 @@ fn judge(cluster: &Cluster) -> (Vec<TenantHealth>, Vec<Accident>) {
         verdicts.insert(name.to_owned(), verdict(&facts));
     }
 
-    let accidents = accidents::find(&verdicts, &timeline, &Default::default(), false);
+    let accidents = accidents::find(&verdicts, &timeline, false);
     (verdicts.iter().map(|(site, it)| it.serving.health(site)).collect(), accidents)
 }
 
@@ -114,7 +114,7 @@ fn mount(claim: &str) -> Value {
 }
 
 fn week_with_wikis(seed: u64) -> Cluster {
-    let (mut cluster, _) = generate(seed);
+    let (mut cluster, _) = generate(seed, false);
     SITES.iter().for_each(|site| cluster.install(site, "wiki", "wiki"));
     // The simulation has no controller that would report readiness.
     for live in cluster.objects.values_mut().filter(|it| it["spec"]["template"].is_object()) {

@@ -174,7 +174,7 @@ impl World {
     fn respond(&mut self, step: Step) -> Result<(), String> {
         let timeline = self.cluster.timeline();
         let Some(entry) = timeline.iter().rev().cycle().nth(step.choice) else { return Ok(()) };
-        let request = &request_of(&command(&[entry], &[], true), &timeline);
+        let request = &request_of(&command(&[entry], &[]), &timeline);
         let before = self.cluster.state();
         let objects = self.cluster.objects.clone();
 
@@ -197,10 +197,7 @@ impl World {
         match step.kind {
             Kind::UndoAndRegret if !plan.objects.is_empty() => {
                 let timeline = self.cluster.timeline();
-                self.undo(&request_of(
-                    &command(&[timeline.last().unwrap()], &[], true),
-                    &timeline,
-                ))?;
+                self.undo(&request_of(&command(&[timeline.last().unwrap()], &[]), &timeline))?;
                 self.check(
                     self.cluster.state() == before,
                     "the undo of an undo has left a difference",

@@ -24,14 +24,8 @@ const MAX_NAMES: usize = 10;
 const MAX_GAPS: usize = 50;
 const MAX_REFUSAL_BYTES: usize = 600;
 
-/// What the gate would say to the undo of a part, by the hash of its first event.
-pub type Refusals = HashMap<u64, Refusal>;
-
-pub enum Refusal {
-    /// It passes without `--remove-added`.
-    OfRemovals,
-    Whole(String),
-}
+/// Why the gate would refuse all that the undo of a part writes, by the hash of its first event.
+pub type Refusals = HashMap<u64, String>;
 
 pub struct Describer<'a> {
     /// By the name of the Site.
@@ -60,17 +54,15 @@ pub fn undone<'a>(events: impl Iterator<Item = &'a Event> + Clone) -> Undone {
 }
 
 /// Returns the command with every ID and flag that the undo of these entries needs.
-pub fn command(entries: &[&Entry], site_ids: &[&str], offers_removal: bool) -> String {
+pub fn command(entries: &[&Entry], site_ids: &[&str]) -> String {
     let own = Vec::from_iter(entries.iter().map(|it| it.id()));
     let needed: BTreeSet<_> = entries.iter().flat_map(|it| &it.needs).collect();
     let ids = own.iter().chain(needed.into_iter().filter(|it| !own.contains(it)));
 
     let mut events = entries.iter().flat_map(|it| it.events());
     let has_removable = events.any(|it| it.action == Action::Added && is_removable_kind(&it.key));
-    let flags = UndoFlags {
-        remove_added: offers_removal && has_removable,
-        revert: entries.iter().any(|it| it.has_stand_in),
-    };
+    let flags =
+        UndoFlags { remove_added: has_removable, revert: entries.iter().any(|it| it.has_stand_in) };
     Command::UndoEntries { ids: ids.map(ToString::to_string).collect(), site_ids, flags }
         .to_string()
 }
@@ -104,14 +96,7 @@ impl Describer<'_> {
         // If it passes in one Site, its plan names the others.
         let open = entry.parts.iter().filter(|it| undone(it.events.iter()) != Undone::Fully);
         let refusals: Option<Vec<_>> = open.map(|it| self.refusals.get(&it.first().hash)).collect();
-        let refusals = refusals.unwrap_or_default();
-        let keeps_additions = refusals.iter().any(|it| matches!(it, Refusal::OfRemovals));
-        let refusal = match refusals.first() {
-            Some(Refusal::Whole(why)) if !keeps_additions => {
-                Some(displayed(why, MAX_REFUSAL_BYTES))
-            }
-            _ => None,
-        };
+        let refusal = refusals.iter().flatten().next().map(|why| displayed(why, MAX_REFUSAL_BYTES));
 
         TimelineEntry {
             id: entry.id().to_string(),
@@ -125,7 +110,7 @@ impl Describer<'_> {
             serving_count: count(HealthState::Serving),
             objects: objects(entry),
             undone: undone(entry.events()),
-            command: command(&[entry], &named, !keeps_additions),
+            command: command(&[entry], &named),
             refusal,
             manager,
             restore,

@@ -125,7 +125,7 @@ pub async fn report(
         omitted: (entries.len() - newest.len()) as i64,
         entries: newest,
         down_count: health.count(|it| it == HealthState::Down),
-        accidents: accidents::find(&verdicts, &found.entries, &refusals, is_partial),
+        accidents: accidents::find(&verdicts, &found.entries, is_partial),
         health: Some(health),
         outages,
         gaps: describe::gaps(

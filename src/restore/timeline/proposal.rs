@@ -9,7 +9,6 @@ use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::Part;
 use crate::kinds::TimelineAction as Action;
 use crate::restore::gate::facts::{Proposal, Swap, Tenant};
-use crate::restore::removal::is_removable_kind;
 
 /// The events of one Site by their objects.
 pub struct History<'a>(HashMap<&'a ObjectKey, Vec<&'a Event>>);
@@ -18,7 +17,7 @@ pub struct History<'a>(HashMap<&'a ObjectKey, Vec<&'a Event>>);
 pub fn may_harm(event: &Event) -> bool {
     !event.is_undone
         && match event.action {
-            Action::Added => is_removable_kind(&event.key),
+            Action::Added => false,
             Action::Changed => event.outline.is_some(),
             Action::Deleted => {
                 event.key.is_pvc() || event.outline.iter().any(|it| it.role == Role::Autoscaler)
@@ -53,26 +52,6 @@ impl<'a> History<'a> {
             let key = event.key.clone();
             let live = tenant.0.get(&key);
             match event.action {
-                Action::Added
-                    if is_removable_kind(&key)
-                        && !event.is_controlled
-                        && event.counterpart.is_none()
-                        && !proposal.earlier.contains(&key) =>
-                {
-                    let is_later_work = |it: &&Event| {
-                        it.action == Action::Changed
-                            && !it.is_undone
-                            && it.time > part.end()
-                            && !it.writer.is_reprieve()
-                            && it.fields.iter().any(|field| field.path != "spec.replicas")
-                    };
-                    match self.since(event).any(is_later_work) {
-                        // The journal's digests do not say whether a Secret is Helm's record of a release.
-                        _ if key.name.starts_with("sh.helm.release.") => {}
-                        true => proposal.built_on.push(key),
-                        false => _ = proposal.removals.insert(key),
-                    }
-                }
                 Action::Added => {}
                 Action::Deleted if key.is_pvc() => {
                     let swap = match live {
@@ -82,21 +61,13 @@ impl<'a> History<'a> {
                     };
                     proposal.swaps.extend((!event.writer.is_reprieve()).then_some((key, swap)));
                 }
-                _ if proposal.removals.contains(&key) => {}
+
                 Action::Deleted | Action::Changed => {
-                    proposal.writes.insert(key.clone(), self.target(event, live, tenant));
-                    proposal.earlier.insert(key);
+                    proposal.writes.insert(key, self.target(event, live, tenant));
                 }
             }
         }
 
-        // What a remaining object uses stays.
-        let remaining = tenant.0.values().filter(|it| {
-            !proposal.removals.contains(&it.key) && !proposal.earlier.contains(&it.key)
-        });
-        for used in Vec::from_iter(remaining.flat_map(|it| &it.uses)) {
-            proposal.removals.remove(used);
-        }
         proposal
     }
 

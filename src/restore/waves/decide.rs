@@ -59,7 +59,14 @@ pub fn trouble(
     let harms = survey.problems.iter().filter(counts);
     let worst = harms.min_by_key(|it| (patience(it), it.symptom == Symptom::Passing));
     let unfinished = survey.problems.first().filter(|_| has_ended && !survey.has_ready_pod);
-    let problem = worst.or(unfinished)?;
+    let Some(problem) = worst.or(unfinished) else {
+        // A workload that is scaled to zero has no problem of its own.
+        let is_silent =
+            |it: &(&ObjectKey, &bool)| !it.1 && tenant.services.contains(&it.0.to_string());
+        let (service, _) = survey.answers.iter().find(is_silent).filter(|_| has_ended)?;
+        let patience = if survey.problems.is_empty() { PATIENCE } else { LONG_PATIENCE };
+        return Some(Trouble { cause: format!("{service} has no ready Pod any more"), patience });
+    };
 
     let cause = match problem.symptom {
         Symptom::Alert(_) | Symptom::Lost(_) => problem.why.clone(),
@@ -79,7 +86,13 @@ mod tests {
     }
 
     fn patience(at_risk: bool, problems: &[Problem]) -> Option<Duration> {
-        let tenant = WatchedTenant { start_time: at(0), watch_seconds: 2, at_risk, outage: None };
+        let tenant = WatchedTenant {
+            start_time: at(0),
+            watch_seconds: 2,
+            at_risk,
+            services: vec![],
+            outage: None,
+        };
         let survey =
             Survey { problems: problems.to_vec(), has_ready_pod: true, ..Survey::default() };
         trouble(&tenant, &survey, |key| key.name == "restored", false).map(|it| it.patience)
@@ -105,8 +118,13 @@ mod tests {
 
     #[test]
     fn a_tenant_that_is_still_starting_has_not_passed() {
-        let tenant =
-            WatchedTenant { start_time: at(0), watch_seconds: 2, at_risk: false, outage: None };
+        let tenant = WatchedTenant {
+            start_time: at(0),
+            watch_seconds: 2,
+            at_risk: false,
+            services: vec![],
+            outage: None,
+        };
         let problems = vec![problem("web", Symptom::Passing, false)];
         let survey = Survey { problems, ..Survey::default() };
 

@@ -3,10 +3,11 @@
 //!
 //! A tenant is in `status.waves` before its first write, so a restarted operator still watches it.
 
-mod decide;
+pub mod decide;
 mod put_back;
 pub mod turns;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kube::Api;
@@ -32,6 +33,9 @@ use crate::kinds::{
 /// A Site that waits for its wave is planned again after this time, because it may be down by then.
 const REPLAN_AFTER: Duration = Duration::from_secs(30);
 
+/// The Restore's status has this many Services of each watched tenant.
+const MAX_SERVICES: usize = 20;
+
 /// What one Site remembers about its wave between attempts.
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
@@ -40,7 +44,7 @@ pub struct Watch {
     /// Whether the Restore's status has the tenant.
     pub is_stored: bool,
     written: Option<Instant>,
-    troubled: Option<Instant>,
+    troubled: BTreeMap<Duration, Instant>,
     /// The result of its recovery, which stands once the tenant has passed.
     pub ended: Option<Box<Ended>>,
     /// Why some of its values could not be put back.
@@ -123,10 +127,13 @@ impl RestoreContext {
         };
 
         let survey = self.survey(site).await?;
+        let at_risk = state == Some(HealthState::AtRisk) || survey.harms().next().is_some();
+        let answering = survey.answers.iter().filter(|it| *it.1 && !at_risk).take(MAX_SERVICES);
         Ok(survey.serves().then(|| WatchedTenant {
             start_time: self.cluster.now(),
             watch_seconds,
-            at_risk: state == Some(HealthState::AtRisk) || survey.harms().next().is_some(),
+            at_risk,
+            services: answering.map(|it| it.0.to_string()).collect(),
             outage: None,
         }))
     }
@@ -216,10 +223,13 @@ impl RestoreContext {
         watch.written = watch.written.or(created.map(|_| Instant::now()));
         self.turns.set_troubled(&job.name, trouble.is_some());
         let Some(Trouble { cause, patience }) = trouble else {
-            watch.troubled = None;
+            watch.troubled.clear();
             return Ok(None);
         };
-        if watch.troubled.get_or_insert_with(Instant::now).elapsed() < patience {
+        // Each patience has its own start, and ends with its symptom.
+        watch.troubled.retain(|it, _| *it >= patience);
+        watch.troubled.entry(patience).or_insert_with(Instant::now);
+        if watch.troubled.iter().all(|(patience, since)| since.elapsed() < *patience) {
             return Ok(Some(cause));
         }
 

@@ -10,6 +10,7 @@ use super::decide::trouble;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
+use crate::cluster::objects::outline::Outline;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::routine::fields;
 use crate::journal::reversals::Reversal;
@@ -19,6 +20,10 @@ use crate::kinds::{
 use crate::restore::action::decide::is_deleting;
 use crate::restore::archive::plan::is_named;
 use crate::restore::archive::{Plan, transform};
+use crate::restore::gate::decide::judge;
+use crate::restore::gate::facts::Proposal;
+use crate::restore::gate::harm::Harm;
+use crate::restore::gate::observe::tenant;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::plan::live::refusal_of;
@@ -40,6 +45,7 @@ struct PutBack<'a> {
     context: &'a RestoreContext,
     writer: &'a ObjectWriter<'a>,
     job: &'a Job,
+    site: &'a Site,
     plan: &'a Plan,
     failures: Vec<RestoreFailure>,
 }
@@ -74,7 +80,8 @@ impl RestoreContext {
             let kinds = self.kinds().await?;
             let since = self.created.to_string();
             let writer = &self.writer(job, &kinds, &since);
-            let put_back = PutBack { context: self, writer, job, plan, failures: vec![] };
+            let put_back =
+                PutBack { context: self, writer, job, site: &site, plan, failures: vec![] };
             watch.not_put_back = Box::pin(put_back.run(&saved, tenant, outage.time)).await?;
 
             let outage = Some(CausedOutage { put_back: true, ..outage.clone() });
@@ -189,6 +196,11 @@ impl PutBack<'_> {
             return Ok(());
         }
 
+        if let Some(harm) = self.harm(key, &target).await? {
+            self.fail(key, &harm.describe(&job.site.name));
+            return Ok(());
+        }
+
         context.attribute(job, key);
         let write = writer.overwrite(&kind, key, &target, &live, false);
         match context.cluster.journal.repair(&live, write, Result::is_ok).await {
@@ -196,6 +208,15 @@ impl PutBack<'_> {
             Err(error) => self.fail(key, &refusal_of(error)?.why),
         }
         Ok(())
+    }
+
+    /// The way back passes the gate too, because the recovery may have scaled a database out.
+    async fn harm(&self, key: &ObjectKey, target: &Value) -> Answer<Option<Box<Harm>>> {
+        let Some(outline) = Outline::of(key, target) else { return Ok(None) };
+        let tenant = tenant(&self.context.cluster, self.site, &[key]).await?;
+        let proposal =
+            Proposal { writes: [(key.clone(), Some(outline))].into(), ..Proposal::default() };
+        Ok(judge(&tenant, &proposal).err())
     }
 
     async fn recreate(&mut self, key: &ObjectKey, saved: &RawEntry) -> Answer<()> {

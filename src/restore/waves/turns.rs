@@ -90,7 +90,13 @@ mod tests {
     use crate::restore::database_fixtures::at;
 
     fn tenant() -> WatchedTenant {
-        WatchedTenant { start_time: at(0), watch_seconds: 2, at_risk: false, outage: None }
+        WatchedTenant {
+            start_time: at(0),
+            watch_seconds: 2,
+            at_risk: false,
+            services: vec![],
+            outage: None,
+        }
     }
 
     /// Starts every Site that gets a turn.

@@ -1,4 +1,4 @@
-//! Judges the state in which a recovery would leave a tenant. Pure.
+//! Judges the state in which a recovery would leave a tenant, and refuses what could not be taken back. Pure.
 
 pub mod service;
 mod volumes;
@@ -17,6 +17,8 @@ pub struct Permit {
     pub saves: BTreeSet<ObjectKey>,
     /// Whether a workload with a ready Pod stops or restarts.
     pub interrupts: bool,
+    /// Something that the tenant offers now, and would lose.
+    pub takes_away: Option<String>,
 }
 
 /// A tenant before and after a proposal.
@@ -29,9 +31,7 @@ struct Outlook<'a> {
 pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> {
     let outlook = Outlook { proposal, before: tenant, after: result_of(tenant, proposal) };
     let checks = [
-        Outlook::lost_workload,
-        Outlook::lost_service,
-        Outlook::later_work,
+        Outlook::taken_address,
         Outlook::scaled_in_claim,
         Outlook::terminating_claim,
         Outlook::mixed_volumes,
@@ -45,6 +45,7 @@ pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> 
     Ok(Permit {
         saves: outlook.newer_peers().flat_map(|(_, peers)| peers).collect(),
         interrupts: outlook.interrupted().any(|it| it.has_ready_pod && !removals.contains(&it.key)),
+        takes_away: outlook.lost_offer(),
     })
 }
 
@@ -68,13 +69,18 @@ fn result_of(tenant: &Tenant, proposal: &Proposal) -> Tenant {
 }
 
 impl Outlook<'_> {
+    fn taken_address(&self) -> Option<Harm> {
+        let mut all = self.proposal.foreign_addresses.iter();
+        all.find(|it| self.proposal.writes.contains_key(&it.route)).cloned().map(Harm::TakesAddress)
+    }
+
     /// Returns the workloads whose Pods stop or restart.
     fn interrupted(&self) -> impl Iterator<Item = &Outline> {
         self.before.all(Role::Workload).filter(|old| {
             self.proposal.restarts.contains(&old.key)
                 || self.proposal.swaps.keys().any(|claim| old.has_claim(claim))
                 || self.after.0.get(&old.key).is_none_or(|new| {
-                    new.replicas == 0 && old.replicas > 0 || new.template != old.template
+                    !self.after.runs(new) && self.before.runs(old) || new.template != old.template
                 })
         })
     }

@@ -52,16 +52,21 @@ impl Outlook<'_> {
             let Some(set) = set else {
                 // An operator without a StatefulSet deletes the PVCs of its former members itself.
                 let owner = claim.owner.as_ref()?;
-                let count = after.0.get(owner)?.replicas;
+                let count = after.0.get(owner).filter(|it| !it.is_stopped)?.replicas;
                 let owned = before.all(Role::Claim).filter(|it| it.owner == claim.owner).count();
                 return (count < before.0.get(owner)?.replicas && count < owned as i64)
                     .then(|| (owner.clone(), None));
             };
 
             let scaler = proposal.writes.values().flatten().find(|it| it.scales(&set.key));
-            let cause = scaler.map(|it| &it.key).or(set.owner.as_ref()).unwrap_or(&set.key);
+            let owner = set.owner.as_ref().filter(|it| proposal.writes.contains_key(it));
+            let cause = scaler.map(|it| &it.key).or(owner).unwrap_or(&set.key);
+
+            // An operator may delete the PVC of a former member, whatever the policy of its StatefulSet says.
+            let is_retired = owner.and_then(|it| after.0.get(it)).is_some_and(|it| !it.is_stopped)
+                && after.0.get(&set.key).is_some_and(|it| !it.runs_on(&claim.key));
             let editable = set.set.as_ref().filter(|it| it.deletes_claims && set.owner.is_none());
-            (fate(after, &set.key, &claim.key) > fate(before, &set.key, &claim.key))
+            (is_retired || fate(after, &set.key, &claim.key) > fate(before, &set.key, &claim.key))
                 .then(|| (cause.clone(), editable.map(|_| set.key.clone())))
         };
         before.all(Role::Claim).find_map(|it| {
@@ -78,14 +83,19 @@ impl Outlook<'_> {
                 && !swaps.contains_key(&it.key)
                 && !self.proposal.returning.contains(&it.key)
         });
-        let doomed = doomed.filter(|claim| {
+        let user = |claim: &Outline| {
             self.interrupted()
-                .any(|it| it.runs_on(&claim.key) && self.after.0.contains_key(&it.key))
-        });
+                .find(|it| it.runs_on(&claim.key) && self.after.0.contains_key(&it.key))
+        };
+        let doomed = Vec::from_iter(doomed.filter(|it| user(it).is_some()));
 
-        let claims = Vec::from_iter(doomed.map(|it| it.key.clone()));
-        (!claims.is_empty())
-            .then(|| Harm::DropsTerminating { claims, swapped: swaps.keys().cloned().collect() })
+        let workload = user(doomed.first()?)?;
+        let owner = workload.owner.as_ref().filter(|it| self.proposal.writes.contains_key(it));
+        Some(Harm::DropsTerminating {
+            claims: doomed.iter().map(|it| it.key.clone()).collect(),
+            swapped: swaps.keys().cloned().collect(),
+            cause: owner.unwrap_or(&workload.key).clone(),
+        })
     }
 
     /// Returns the other PVCs of the workloads that use one, and of their fellow members.

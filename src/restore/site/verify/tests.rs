@@ -48,6 +48,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         movers: None,
         confirmed: None,
         turns: Default::default(),
+        addresses: Default::default(),
         run_hooks: true,
         volumes: Default::default(),
         options: Default::default(),

@@ -1,7 +1,5 @@
 //! Why an undo of changes leaves an object, or some of its fields. Pure.
 
-use crate::cluster::objects::key::ObjectKey;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     Kind,
@@ -16,6 +14,7 @@ pub enum Cause {
     Password,
     State,
     Suspension,
+    MissedRun,
     NewVolume,
     NotRemoved,
     Irremovable,
@@ -29,13 +28,14 @@ impl Cause {
     pub fn is_remainder(self) -> bool {
         matches!(
             self,
-            Self::Kind | Self::Later | Self::Busy | Self::Unknown | Self::StandIn | Self::Password
+            Self::Kind
+                | Self::Later
+                | Self::Busy
+                | Self::Unknown
+                | Self::StandIn
+                | Self::Password
+                | Self::MissedRun
         )
-    }
-
-    /// Whether an added object stays because something builds on it.
-    pub fn is_later_work(self, key: &ObjectKey) -> bool {
-        self == Self::Adopted || self == Self::Irremovable && key.group == "apps"
     }
 
     pub fn outcome(self) -> &'static str {
@@ -62,6 +62,9 @@ impl Cause {
                 "stateful software has recorded these values about its data, which is newer"
             }
             Self::Suspension => "they were suspended, which stays so until you resume them",
+            Self::MissedRun => {
+                "resuming them can start a run at once (to resume one anyway, name it with --object)"
+            }
             Self::NewVolume => {
                 "their replicas have started again on new volumes (to swap an earlier volume in, name its PVC with --object)"
             }

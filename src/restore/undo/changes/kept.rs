@@ -49,7 +49,10 @@ pub async fn find(
         (None, _) => return Ok(Adjustment::default()),
     };
 
-    let suspended = if facts.is_reviewed() { vec![] } else { suspensions(key, &last) };
+    // A run of a Job cannot be taken back, so an entry's ID is not enough to resume one.
+    let runs_jobs = key.group == "batch" || key.is("argoproj.io", "CronWorkflow");
+    let may_resume = facts.is_named || facts.is_reviewed() && !runs_jobs;
+    let suspended = if may_resume { vec![] } else { suspensions(key, &last) };
     let declared =
         scope.described.iter().flat_map(Described::state).filter(|(object, _)| object == key);
     let declared: Vec<String> = declared.flat_map(|(_, fields)| fields).collect();
@@ -67,7 +70,8 @@ pub async fn find(
     let earlier = &scope.load(target).await?;
     let mut object = earlier.clone();
     suspended.iter().for_each(|field| copy_field(&last, &mut object, field));
-    let mut cause = (object != *earlier).then_some(Cause::Suspension);
+    let kept_for = if facts.is_reviewed() { Cause::MissedRun } else { Cause::Suspension };
+    let mut cause = (object != *earlier).then_some(kept_for);
 
     if !may_have_state {
         return Ok(Adjustment {

@@ -57,7 +57,6 @@ impl Planned {
     }
 
     pub(super) fn leave(&mut self, key: &ObjectKey, cause: Cause) {
-        self.follow_up.built_on.extend(cause.is_later_work(key).then(|| key.clone()));
         self.left.entry(cause).or_default().push(key.clone());
     }
 

@@ -107,7 +107,11 @@ async fn overwritten_objects_come_back_and_the_undo_can_be_reversed() {
 
     // The whole reversal would scale the only workload of a serving tenant to zero again.
     let reversal = format!("{} --yes", last_command(&result));
-    office.run("oncall", &reversal, 3, &["bolt would be left without"]);
+    let (code, refusal) = office.typed(&reversal);
+    assert!(
+        code == 3 && refusal.contains("would lose the Pods on PVC bolt/data-db-0"),
+        "{refusal}"
+    );
     assert_eq!(["acme", "bolt"].map(|site| office.password(site)), ["hunter2", "of-bolt"]);
     office.run("oncall", &format!("{reversal} --exclude=statefulset/bolt/db"), 0, &[]);
     assert_eq!(office.password("bolt"), "hunter3");

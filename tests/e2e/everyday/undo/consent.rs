@@ -52,7 +52,8 @@ async fn yes_repairs_a_flagged_tenant_and_a_healthy_one_with_later_work_needs_th
     let (code, plan) = office.typed(&format!("undo {id} --site=acme --dry-run"));
     let shown = ["image web:2 → web:1", "by helm: Changed ConfigMap shop"];
     assert!(code == 0 && shown.iter().all(|it| plan.contains(it)), "{plan}");
-    let digest = plan.rsplit_once("--confirm ").expect(&plan).1;
+    let digest =
+        plan.rsplit_once("--confirm ").expect(&plan).1.split(' ').next().expect("a digest");
 
     // The digest of one plan does not confirm another one that writes the same object.
     let other = office.entry_for(|| office.kubectl("scale deployment shop -n acme --replicas=2"));

@@ -8,7 +8,6 @@ use super::churn::Tenant;
 use super::entries::{SHOP, command, undo_all};
 use super::routine::scale_out;
 use super::{Office, undo_from_now};
-use crate::plugin::PluginUser;
 use crate::support::checks::{elements, text};
 
 const SITES: [&str; 2] = ["acme", "bolt"];
@@ -111,10 +110,13 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
         let is_refused = entry["refusal"].is_string();
         assert_eq!(listed.contains(command(entry)), !is_refused);
 
-        let dry_run = Vec::from_iter(command(entry).split(' ').chain(["--dry-run"]));
-        let is_planned = PluginUser(office.kubeconfig("oncall")).output(&dry_run).status.success();
-        let line = format!("{} --yes -owide --name=undo-{id}", command(entry));
-        let result = office.run("oncall", &line, if is_planned { 0 } else { 3 }, &[]);
+        let (planned, plan) = office.typed(&format!("{} --dry-run", command(entry)));
+        let digest = plan.split_once("--confirm ").and_then(|it| it.1.split(' ').next());
+        let consent = digest.map_or("--yes".to_owned(), |it| format!("--confirm={it}"));
+        let line = format!("{} {consent} -owide --name=undo-{id}", command(entry));
+        let (code, result) = office.typed(&line);
+        let is_put_back = result.contains("stopped serving");
+        assert_eq!(code, if is_put_back { 3 } else { planned }, "{result}");
         eprintln!("{line}\n{result}");
         assert_eq!(SITES.map(|it| office.disks_in_service(it)), disks);
         assert!(
@@ -122,10 +124,10 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
                 || !is_refused && entry["siteCount"] != 1,
             "{entry}"
         );
-        passed.extend(is_planned.then(|| id.to_owned()));
+        passed.extend((code == 0).then(|| id.to_owned()));
 
         // The next command starts from the same state.
-        for own in office.entries(|it| it["restore"] == format!("undo-{id}")) {
+        for own in office.entries(|it| !is_put_back && it["restore"] == format!("undo-{id}")) {
             assert!(!is_refused, "{own}");
             office.run("oncall", &format!("{} --yes", command(&own)), 0, &[]);
         }
@@ -144,7 +146,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_undo_of_an_onboarding_is_refused_and_other_sites_proceed() {
+async fn the_undo_of_an_onboarding_needs_consent_and_other_sites_proceed() {
     let Some(office) = Office::with_shops(&SITES).await else { return };
     office.deploy("bolt", "pipeline", &SHOP.replace("SHOP", "preview"));
     let onboarding = undo_all(&office.entries_of("helm"));
@@ -164,7 +166,107 @@ async fn the_undo_of_an_onboarding_is_refused_and_other_sites_proceed() {
     );
     let line =
         format!("{both} --remove-added --revert --accept-data-loss --skip-safety-backup --yes");
-    office.run("oncall", &line, 3, &["acme would be left without", "request site id/site-1"]);
+    let (code, result) = office.typed(&line);
+    assert!(code == 3 && result.contains("would lose its last Service with Pods"), "{result}");
     assert!(office.has("deployment/shop service/shop configmap/shop -n acme"));
     assert!(!office.has("deployment preview -n bolt"));
+}
+
+const OPERATOR: &str = "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: cassandradatacenters.cassandra.datastax.com}
+spec:
+  group: cassandra.datastax.com
+  scope: Namespaced
+  names: {kind: CassandraDatacenter, plural: cassandradatacenters}
+  versions: [{name: v1beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
+";
+const PLATFORM: &str = "
+{apiVersion: cassandra.datastax.com/v1beta1, kind: CassandraDatacenter, metadata: {name: events}, spec: {size: 1, stopped: false}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: web}, spec: {podSelector: {}, ingress: [{ports: [{port: 80}]}]}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: reset}
+spec: {schedule: '0 0 1 1 *', jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: a, image: reset}]}}}}}
+";
+
+impl Office {
+    fn route(&self, site: &str, host: &str, service: &str) -> String {
+        let backend = json!({"service": {"name": service, "port": {"number": 80}}});
+        let rule = json!({"host": host, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}});
+        let route = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "shop"}, "spec": {"rules": [rule]}});
+        self.entry_for(|| self.deploy(site, "routes", &route.to_string()))
+    }
+
+    fn specs(&self) -> Vec<Value> {
+        let all = self.admin.get("ingresses,cronjobs,networkpolicies,cassandradatacenters -A");
+        elements(&all["items"])
+            .iter()
+            .map(|it| it["spec"].clone())
+            .chain(self.manifests())
+            .collect()
+    }
+
+    /// Grows the resource as its operator would, with a PVC for each member.
+    fn grow(&self) -> String {
+        let uid = &self.admin.get("cassandradatacenter events -n acme")["metadata"]["uid"];
+        let owner = json!({"apiVersion": "cassandra.datastax.com/v1beta1", "kind": "CassandraDatacenter", "name": "events", "uid": uid, "controller": true});
+        let id = self.entry_for(|| {
+            self.kubectl(
+                r#"patch cassandradatacenter events -n acme --type=merge -p {"spec":{"size":2}}"#,
+            )
+        });
+        for name in ["events-0", "events-1"] {
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "volumeName": name});
+            let metadata = json!({"name": name, "namespace": "acme", "ownerReferences": [owner]});
+            let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec});
+            let disk = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "csi": {"driver": "disks", "volumeHandle": name}});
+            self.admin.create(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": disk})).expect_ok();
+            self.admin.create(&claim).expect_ok();
+        }
+        id
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn yes_takes_no_host_route_disk_or_suspension_from_a_healthy_fleet() {
+    let Some(office) = Office::with_shops(&SITES).await else { return };
+    office.admin.apply(OPERATOR).expect_ok();
+    office.kubectl(
+        "wait --for=condition=Established crd/cassandradatacenters.cassandra.datastax.com",
+    );
+    office.deploy("acme", "platform", PLATFORM);
+    office.wait_for_journal("CassandraDatacenter.cassandra.datastax.com");
+    let step = |line: &str| office.entry_for(|| office.kubectl(line));
+
+    office.deploy("acme", "pipeline", &SHOP.replace("SHOP", "blue"));
+    office.route("acme", "old.example.com", "blue");
+    let switched = office.route("acme", "old.example.com", "shop");
+    step("scale deployment blue -n acme --replicas=0");
+    let moved = office.route("acme", "new.example.com", "shop");
+    office.route("bolt", "old.example.com", "shop");
+    let opened =
+        step(r#"patch networkpolicy web -n acme --type=merge -p {"spec":{"ingress":[{}]}}"#);
+    let suspended = step(r#"patch cronjob reset -n acme -p {"spec":{"suspend":true}}"#);
+    let grown = office.grow();
+    office.entry_for(|| office.configure("acme", "helm", "LIMIT", "20"));
+    let start = office.specs();
+
+    // No digest helps with what could not be taken back.
+    for (id, cause) in [
+        (&moved, "would take the address old.example.com"),
+        (&suspended, "CronJob"),
+        (&grown, "events-"),
+    ] {
+        office.run("oncall", &format!("undo {id} --yes"), 3, &[cause]);
+    }
+    for id in [&switched, &opened] {
+        let (code, result) = office.typed(&format!("undo {id} --yes"));
+        assert_eq!(code, 3, "{result}");
+    }
+    assert_eq!(office.specs(), start);
 }
