@@ -58,7 +58,7 @@ pub async fn act(
             Effect::RecordEvidence(evidence) => write_evidence(store, evidence).await?,
             Effect::RecordResult(result) => {
                 set_drilled_condition(ctx, result).await?;
-                set_last_drill(ctx, result).await?;
+                set_last_drill(ctx, store, result).await?;
             }
             Effect::DeleteRestore(restore) => {
                 delete_if_unchanged(&restores, &ObjectVersion::of(&**restore)).await?;
@@ -145,11 +145,22 @@ async fn set_drilled_condition(ctx: &Context, result: &SiteResult) -> Result<()>
 }
 
 /// Sets `status.lastDrill` of the Site, if a Site with the same name and ID exists.
-async fn set_last_drill(ctx: &Context, result: &SiteResult) -> Result<()> {
+async fn set_last_drill(ctx: &Context, store: &Store, result: &SiteResult) -> Result<()> {
     let api: Api<Site> = Api::all(ctx.client.clone());
     let name = &result.site.name;
     let site = api.get_opt(name).await.during(format!("read Site {name}"))?;
     let Some(site) = site.filter(|site| site.spec.id == result.site.id) else { return Ok(()) };
+    // An earlier tenant may have had the same name and ID.
+    if site.history().own_since().is_some() {
+        let entry = store
+            .entry_of(&result.location)
+            .await
+            .map_err(|error| Error::other("read the drilled backup's entry", error))?;
+        if !entry.is_some_and(|it| site.history().owns(it.time)) {
+            return Ok(());
+        }
+    }
+
     let last = LastDrill {
         name: result.drill.clone(),
         backup: result.backup.clone(),

@@ -10,7 +10,7 @@ use super::leaves::Leaves;
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::{created_by_us, entries, is_controlled};
+use crate::cluster::objects::managers::{created_by_us, entries, is_by_hand, is_controlled};
 use crate::cluster::objects::outline::Outline;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
@@ -90,6 +90,8 @@ pub struct Version {
     pub is_pull_secret: bool,
     /// Whether a Restore has created or overwritten it.
     pub is_restored: bool,
+    /// Whether a person has written it, other than through Helm or a Restore.
+    pub is_by_hand: bool,
     /// Whether the journal has paused for this object afterwards, because it changes too often.
     pub starts_pause: bool,
     /// Its field managers.
@@ -189,6 +191,7 @@ impl Version {
             ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),
             is_pull_secret: live["type"] == PULL_SECRET,
             is_restored: created_by_us(live, ""),
+            is_by_hand: is_by_hand(live),
             starts_pause: false,
             is_controlled: is_controlled(live),
             claim_templates: claim_templates(live),

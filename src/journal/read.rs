@@ -98,6 +98,8 @@ pub struct Journal {
     now: Time,
     files: Vec<BinFile>,
     max_versions: Option<usize>,
+    /// The times of the first and the last file that it has from earlier Site objects.
+    inherited: Option<(Time, Time)>,
 }
 
 impl Journal {
@@ -116,6 +118,7 @@ impl Journal {
             policy: policy.to_owned(),
             policies: vec![],
             max_versions: None,
+            inherited: None,
             coverage,
             now,
         })
@@ -149,6 +152,22 @@ impl Journal {
             .into_iter()
             .partition(|it| it.site_uid == self.site.uid);
         (Self { files: own, ..self.clone() }, Self { files: earlier, ..self })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    /// Moves the files since this time from the journal of earlier Site objects to this one.
+    pub fn inherit(&mut self, earlier: &mut Self, since: Time) {
+        let files = Vec::from_iter(earlier.files.extract_if(.., |it| it.time >= since));
+        let times = files.iter().map(|it| it.time);
+        self.inherited = times.clone().min().zip(times.max());
+        self.files.splice(..0, files);
+    }
+
+    pub fn inherited_since(&self) -> Option<Time> {
+        self.inherited.map(|it| it.0)
     }
 
     /// Replaces [`Events::max_versions`].
@@ -253,6 +272,8 @@ impl Journal {
             return vec![Gap { fault: Fault::StalledWriter, ..Gap::new(since, self.now, STALLED) }];
         };
 
+        // The record of what an earlier installation has covered is gone with it.
+        let since = self.inherited.map_or(since, |(_, last)| since.max(last));
         let under = |policy: &str| match events {
             Events::Deletions => coverage.gaps_of(&self.site.name, policy, since, self.now),
             Events::Changes | Events::Creations => {

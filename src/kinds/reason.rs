@@ -930,7 +930,7 @@ reasons! {
     RestartNeeded: Some("Run the command of the entry. A recovery restarts only what has a rolling restart."),
     /// A workload was restarted, so that its Pods read the restored objects.
     Restarted: None,
-    /// A name was deleted more than once in the period of an undo, which has chosen its first version.
+    /// A name was deleted more than once in the period of an undo, which has chosen its first version, because the next one only replaced that loss.
     SeveralVersions: Some("If that version is a leaked key or revoked access, delete it and run the command in the message."),
     /// An undo has left changed objects as they are. The message says why.
     ChangesNotUndone: Some("Check these objects. See docs/reference/recovery.md#changed-objects."),
@@ -946,8 +946,14 @@ reasons! {
     FilesLost: Some("The file `REPRIEVE-LOST-FILES.txt` on the volume lists them."),
     /// The backup lacks the current data of some PVCs or dumps.
     PartialBackup: Some("Check the time of each PVC's data in `status.volumes`."),
-    /// A Job or Pod had not finished at the time of the backup, so it runs again.
-    RunsAgain: Some("To skip it, list it in the Restore's `spec.exclude`."),
+    /// A Job or Pod had not finished at the time of the backup, and runs again because the Restore names it.
+    RunsAgain: None,
+    /// A Job or Pod had not finished at the time of the backup. It is left out, because it may have finished since.
+    JobLeftOut: Some("If it must run again, restore it by its name, with the command in the notice."),
+    /// The journal shows that this permission was revoked after the backup, so it is left out.
+    AccessRevoked: Some("If its deletion was an accident, restore it by its name, with the command in the notice."),
+    /// A Secret has its value from the backup, although the journal shows a later one.
+    RotatedKeyRestored: Some("If the earlier value has leaked, rotate the key again."),
     /// The data of a PVC was restored into a new PVC.
     VolumeRestored: None,
     /// A PVC was deleted, and its volume is in the recycle bin.

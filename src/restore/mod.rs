@@ -262,6 +262,7 @@ impl Reconciler {
             options: Options::of(restore),
             references: Arc::default(),
             addresses: Default::default(),
+            journal_settled: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
             confirmed: None,

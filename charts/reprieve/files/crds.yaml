@@ -5919,8 +5919,8 @@ spec:
                         type: boolean
                       sinceTime:
                         description: |-
-                          Undoes the deletions from this time on. If a name was deleted several times, its first
-                          deletion counts. Example: `2026-11-20T07:00:00Z`.
+                          Undoes the deletions from this time on. If a name was deleted several times, it gets its last
+                          version that was meant. Example: `2026-11-20T07:00:00Z`.
                         format: date-time
                         nullable: true
                         type: string

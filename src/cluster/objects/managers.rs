@@ -96,6 +96,13 @@ pub fn may_be_person(manager: &str) -> bool {
     matches!(Writer::named(manager), Writer::Command | Writer::Library)
 }
 
+/// Whether a person has written an object since any restore. Helm does not count, because it generates values.
+pub fn is_by_hand(object: &Value) -> bool {
+    let own = entries(object).filter(|it| it["subresource"].is_null() && !was_restored(it));
+    own.filter_map(|it| it["manager"].as_str())
+        .any(|it| may_be_person(it) && !it.starts_with("helm"))
+}
+
 /// Returns the entry of the operator's own writes.
 pub fn own_entry(object: &Value) -> Option<&Value> {
     entries(object).find(|it| it["manager"] == names::FIELD_MANAGER && it["subresource"].is_null())

@@ -1,6 +1,7 @@
 //! Applies the `statefulKinds` of a DeletionPolicy, and the table of third-party kinds, to one object. Pure.
 
 use super::facts::Operated;
+use crate::cluster::objects::disks::members::without_ordinal;
 use crate::cluster::objects::external::Mechanism;
 use crate::cluster::objects::hold_record::{Mark, can_be_marked};
 use crate::cluster::objects::key::ObjectKey;
@@ -76,16 +77,6 @@ impl Described {
     }
 }
 
-/// Returns what precedes and follows the last number between hyphens.
-fn without_ordinal(claim: &str) -> Vec<&str> {
-    let mut parts: Vec<&str> = claim.split('-').collect();
-    let first_of_name = parts.iter().position(|part| part.contains('/')).unwrap_or_default();
-    if let Some(ordinal) = parts[first_of_name..].iter_mut().rfind(|it| it.parse::<u32>().is_ok()) {
-        *ordinal = "";
-    }
-    parts
-}
-
 /// Whether a field is at or below one of these dotted paths.
 pub fn is_among(field: &[String], paths: &[impl AsRef<str>]) -> bool {
     paths.iter().any(|path| {
@@ -94,22 +85,4 @@ pub fn is_among(field: &[String], paths: &[impl AsRef<str>]) -> bool {
             .enumerate()
             .all(|(at, step)| field.get(at).is_some_and(|it| it == step))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_ordinal;
-
-    #[test]
-    fn only_the_same_volume_of_another_instance_is_a_replica() {
-        for (one, other, are_peers) in [
-            ("acme/data-db-0", "acme/data-db-10", true),
-            ("acme/db-1-wal", "acme/db-2-wal", true),
-            ("acme/data-db-0", "acme/wal-db-1", false),
-            ("acme/data-shard-1-0", "acme/data-shard-2-0", false),
-            ("shop-1-eu/data", "shop-2-eu/data", false),
-        ] {
-            assert_eq!(without_ordinal(one) == without_ordinal(other), are_peers, "{one} {other}");
-        }
-    }
 }

@@ -18,6 +18,12 @@ pub(crate) enum Command<'a> {
         id: &'a str,
         at: Option<Time>,
     },
+    /// Restores one object from the newest backup that has it.
+    RestoreObject {
+        id: &'a str,
+        at: Option<Time>,
+        object: String,
+    },
     /// Like `Restore`, with the options of an earlier Restore.
     Retry {
         id: &'a str,
@@ -89,6 +95,9 @@ impl fmt::Display for Command<'_> {
 
         f.write_str(&match self {
             Self::Restore { id, at } => of_site("restore site", id, *at),
+            Self::RestoreObject { id, at, object } => {
+                of_site("restore site", id, *at) + " --object " + &shell_word(object)
+            }
             Self::Retry { id, at, spec } => {
                 of_site("restore site", id, *at) + &restore_flags(spec).0
             }

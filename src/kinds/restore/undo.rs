@@ -41,8 +41,8 @@ pub struct UndoSource {
     /// whole window of the recycle bin. Requires `dryRun`. Example: `All`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<TimelineScope>,
-    /// Undoes the deletions from this time on. If a name was deleted several times, its first
-    /// deletion counts. Example: `2026-11-20T07:00:00Z`.
+    /// Undoes the deletions from this time on. If a name was deleted several times, it gets its last
+    /// version that was meant. Example: `2026-11-20T07:00:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_time: Option<Time>,
     /// Leaves the deletions after this time alone, apart from lost namespaces and the dependents

@@ -39,6 +39,10 @@ pub fn decide(rules: &Rules, key: &ObjectKey, subject: Subject<'_>) -> Action {
             Reason::NotRecreated,
             "left to the controller of its owner, which is still running",
         ),
+        Subject::Missing { would_run: true, .. } => keep(
+            Reason::JobLeftOut,
+            "had not finished at the time of the backup, and may have since. To run it again, run",
+        ),
         Subject::Missing { obstacle: Some(why), .. } => Action::Refuse(Reason::DiskMissing, why),
         Subject::Missing { .. } => Action::Create,
 
@@ -163,7 +167,7 @@ fn written(key: &ObjectKey, reverted: &Reverted, target: &Value, live: &Value) -
         .max_by_key(|it| managers::time_of(it));
     let writer = last.and_then(|it| it["manager"].as_str()).unwrap_or("its writer");
     let why = format!(
-        "has changed again in {}; stop {writer}, then run the command again",
+        "has changed again in {}; stop {writer}, then repair that write too",
         paths(&again)
     );
     Action::Refuse(Reason::VerifyFailed, why)

@@ -13,6 +13,8 @@ pub enum Subject<'a> {
         place: Place,
         has_ended: bool,
         is_derived: bool,
+        /// Whether it is a Job that would start again, although the user has not named it.
+        would_run: bool,
         obstacle: Option<String>,
     },
     Existing(&'a Existing<'a>),

@@ -63,7 +63,7 @@ impl Derived {
             size: entry.object.get().len(),
             owner,
             expectation,
-            is_restorable: !is_over && !is_about_pods,
+            is_restorable: !is_over && !is_about_pods && !key.is("batch", "Job"),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::access::Access;
 use super::claim_users::{ClaimUse, ClaimUsers};
 use super::databases::{self, Database};
 use super::derived::{Derived, Expectation, owner_among};
@@ -64,6 +65,7 @@ pub struct Index {
     pub deployers: BTreeSet<ObjectKey>,
     /// The access that restoring each of these objects grants.
     pub grants: BTreeMap<ObjectKey, String>,
+    pub access: Access,
     /// The hosts and paths of each route.
     pub addresses: BTreeMap<ObjectKey, BTreeSet<String>>,
     /// The replicated databases.
@@ -208,6 +210,7 @@ impl IndexBuilder {
             deployers: BTreeSet::new(),
             databases: BTreeMap::new(),
             grants: BTreeMap::new(),
+            access: Access::default(),
             addresses: BTreeMap::new(),
             ordered: true,
             notices: vec![],

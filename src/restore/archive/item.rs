@@ -140,7 +140,7 @@ impl Item {
                     entry.key.group.is_empty()
                         && entry.object()["spec"]["restartPolicy"] != "Always"
                 }
-                _ => rules::is_job(&entry.key),
+                _ => rules::is_job(&entry.key) && entry.object()["spec"]["suspend"] != true,
             };
         // Most objects are sent unchanged and need no parsing.
         let special = ["Namespace", "PersistentVolumeClaim", "VolumeSnapshot", "Site", "App"];

@@ -1,12 +1,13 @@
 //! Analyzes an archive and plans how each object is restored. Pure.
 
+pub mod access;
 mod claim_users;
 pub mod claims;
 pub mod databases;
 pub mod derived;
 pub mod drill_pods;
 pub mod drill_transform;
-mod grants;
+pub mod grants;
 pub mod index;
 pub mod isolation;
 mod item;

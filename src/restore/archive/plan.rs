@@ -225,11 +225,13 @@ impl Plan {
         &self,
         key: &ObjectKey,
         claims: impl Iterator<Item = &'a ObjectKey>,
+        may_run: bool,
     ) -> Subject<'static> {
         Subject::Missing {
             place: self.place(key),
             has_ended: self.item(key).is_some_and(|it| it.ended),
             is_derived: self.item(key).is_some_and(|it| it.is_derived),
+            would_run: !may_run && self.item(key).is_some_and(|it| it.runs),
             obstacle: self.lacking_claim(key, claims),
         }
     }

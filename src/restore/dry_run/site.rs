@@ -270,6 +270,7 @@ async fn list_consequences(
         true => Row::new(key, Refuse, later_events::LOST),
         false => Row::new(key, ObjectOutcome::Missing, "was added after the backup").uncounted(),
     }));
+    listed.rows.extend(events.outdated.iter().map(|(key, why)| Row::new(key, Refuse, why)));
     let gap = events
         .gap
         .map(|why| Row::new(&plan.index.site_key, ObjectOutcome::Changed, why).uncounted());

@@ -22,12 +22,11 @@ use self::together::{Ties, hold_back};
 use self::value::{SitePlan, State, Step};
 use self::wording::RETURNS_EMPTY;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::outline::{Outline, Role};
-use crate::kinds::Reason;
+use crate::cluster::objects::outline::Outline;
+use crate::kinds::{Command, Reason};
 use crate::restore::action::Action;
 use crate::restore::action::decide::decide;
-use crate::restore::gate::facts::Proposal;
-use crate::restore::site::attempt::Interrupted;
+use crate::restore::archive::plan::is_named;
 
 /// What the gate and the rule of [`together`] need to know about the content of the planned objects.
 #[derive(Default)]
@@ -111,7 +110,20 @@ impl Planner<'_> {
 
         match live {
             None => {
-                let action = decide(rules, key, plan.missing(key, missing_claims.iter()));
+                let is_named = is_named(self.include, key);
+                if plan.index.access.revoked.contains(key) {
+                    let why = "was revoked after the backup. To grant it again, run";
+                    return Some(
+                        self.left_to_user(key, Action::Keep(Reason::AccessRevoked, why.to_owned())),
+                    );
+                }
+
+                let may_run = is_named || !self.job.is_site();
+                let action = decide(rules, key, plan.missing(key, missing_claims.iter(), may_run));
+                if matches!(action, Action::Keep(Reason::JobLeftOut, _)) {
+                    return Some(self.left_to_user(key, action));
+                }
+
                 let is_warning = action == Action::Create && plan.returns_empty(key);
                 let note = if is_warning { RETURNS_EMPTY.to_owned() } else { String::new() };
                 Some(Step { note, is_warning, ..Step::new(action, state) })
@@ -127,6 +139,16 @@ impl Planner<'_> {
                 Some(Step::new(action, state))
             }
         }
+    }
+
+    /// Returns the step of a missing object that comes back only by its name.
+    fn left_to_user(&self, key: &ObjectKey, action: Action) -> Step {
+        let command = Command::RestoreObject {
+            id: &self.job.site.id,
+            at: self.plan.index.time,
+            object: key.to_string(),
+        };
+        Step { command: Some(command.to_string()), ..Step::new(action, State::Missing) }
     }
 
     /// Streams the archive, unless every step is known without it. Most restores only create objects.

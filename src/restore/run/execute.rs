@@ -131,6 +131,14 @@ impl<'a> Executor<'a> {
             self.check_claims(plan, progress).await?;
         }
         let mut created = created?;
+        for (key, step) in planned
+            .steps
+            .iter()
+            .filter(|(key, it)| it.command.is_some() && missing.contains_key(key))
+        {
+            let own = created.notices.iter_mut().filter(|it| it.is_about(key));
+            own.for_each(|it| it.command.clone_from(&step.command));
+        }
 
         // What the other objects need is back now.
         if !pending.is_empty() {

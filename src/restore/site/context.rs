@@ -27,7 +27,7 @@ use crate::kinds::{RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, na
 use crate::restore::action::rules::Rules;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
-use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
+use crate::restore::archive::{Index, IndexBuilder, Plan, Selection, notice};
 use crate::restore::consent::{UNCONFIRMED, Write, Writes};
 use crate::restore::gate::addresses::Addresses;
 use crate::restore::job::{Earlier, Job, JobScope, failure};
@@ -83,6 +83,8 @@ pub struct RestoreContext {
     pub confirmed: Option<Arc<Writes>>,
     pub turns: Turns,
     pub addresses: Addresses,
+    /// Set once the journal has the events from before this Restore.
+    pub journal_settled: Arc<OnceCell<()>>,
 }
 
 impl RestoreContext {
@@ -94,7 +96,7 @@ impl RestoreContext {
         Ok(Entries { job, index: plan.index.clone(), stored, position: 0 })
     }
 
-    async fn read<'a>(
+    pub(super) async fn read<'a>(
         &'a self,
         job: &'a Job,
         earlier: &[Earlier],
@@ -231,11 +233,13 @@ impl RestoreContext {
         }
         let mut reader = self.read(job, &earlier).await?;
         let (_, time) = reader.backup();
+        let access = Box::pin(self.later_access(job, &earlier, time)).await?;
         let mut indexing = IndexBuilder::new(&job.site.name);
         let (mut found, mut count) = (None, 0_i64);
         let mut kept = Some(vec![]);
         let mut bytes = 0;
         while let Some(entry) = reader.next().await? {
+            let entry = access.advanced.get(&entry.key).cloned().unwrap_or(entry);
             match reader.backup() {
                 (name, time) if name != job.backup.name => indexing.add_earlier(&entry, name, time),
                 _ => {
@@ -271,6 +275,17 @@ impl RestoreContext {
             );
             index.notices.push(failure(&job.name, None, Reason::ReleasedFromReprieve, why));
         }
+        for (key, entry) in &access.advanced {
+            let why = "has changed after the backup, and gets its later version from the journal";
+            index.notices.push(notice(
+                &job.site.name,
+                key,
+                &entry.api_version(),
+                Reason::ChangedSince,
+                why,
+            ));
+        }
+        index.access = access;
         index.not_proved = reader.not_proved();
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();

@@ -1,5 +1,5 @@
 //! Reads what the journal knows to have happened to a Site's objects after its backup. A restore lacks
-//! the additions, and reverses the rest, including the revocation of access.
+//! the additions, and reverses the rest, apart from what [`super::access`] follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use crate::journal::read::{Events, Journal, Query};
 use crate::kinds::format::listed;
 use crate::kinds::{ClaimContent, ObjectOutcome, Reason, RestoreFailure, Time};
 use crate::restore::action::rules::Sites;
+use crate::restore::archive::access::Access;
 use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, failure};
@@ -33,6 +34,8 @@ pub struct LaterEvents {
     pub objects: BTreeMap<ObjectKey, ObjectOutcome>,
     /// The objects that were added, and that neither the backup nor the cluster has.
     pub added: BTreeSet<ObjectKey>,
+    /// The keys and permissions that come back in a version that has been given up, each with its description.
+    pub outdated: BTreeMap<ObjectKey, String>,
     /// Why some recorded events could not be read.
     pub gap: Option<String>,
 }
@@ -76,14 +79,22 @@ impl LaterEvents {
         granted.chain(reversed).chain(lacking).chain(gap).collect()
     }
 
-    /// A Site without a workload or a PVC that it had is not verified.
+    /// A Site is not verified without a workload or a PVC that it had, or with a key that it has given up.
     pub fn failures(&self, plan: &Plan) -> Vec<RestoreFailure> {
         let lost = self.added.iter().filter(|it| it.runs_or_stores()).take(MAX_NAMED);
         let fail = |key: &ObjectKey| {
             let version = if key.is_pvc() { "v1" } else { "apps/v1" };
             notice(&plan.name, key, version, Reason::AddedAfterBackup, LOST.to_owned())
         };
-        lost.map(fail).collect()
+        let outdated = self.outdated.iter().map(|(key, why)| {
+            let reason = if key.is_rbac() {
+                Reason::RevokedAccessRestored
+            } else {
+                Reason::RotatedKeyRestored
+            };
+            plan.notice(key, reason, why.clone())
+        });
+        lost.map(fail).chain(outdated).collect()
     }
 }
 
@@ -99,11 +110,20 @@ impl RestoreContext {
             .await
             .map_err(unavailable)?;
         found.added = Box::pin(self.lost_additions(&journal, plan, since)).await?;
+        found.outdated = self.outdated_access(plan).await?;
+
         // Whoever names a Site wants its later deletions reversed.
         if self.rules.sites == Sites::Named {
             return Ok(found);
         }
 
+        let Access { advanced, revoked, outdated } = &plan.index.access;
+        let is_reversed = |key: &ObjectKey| {
+            plan.item(key).is_some()
+                && !advanced.contains_key(key)
+                && !revoked.contains(key)
+                && !outdated.contains_key(key)
+        };
         for (query, outcome) in [
             (Query::changes(since), ObjectOutcome::Changed),
             (Query::deletions(since), ObjectOutcome::Missing),
@@ -113,8 +133,7 @@ impl RestoreContext {
                 last_files: Some((MAX_FILES, self.created)),
                 ..query
             };
-            let read =
-                journal.read(&mut Archives::default(), query, |key| plan.item(key).is_some()).await;
+            let read = journal.read(&mut Archives::default(), query, is_reversed).await;
             let entries = read.map_err(unavailable)?;
 
             for version in entries.versions {
@@ -131,6 +150,29 @@ impl RestoreContext {
             }
         }
         Ok(found)
+    }
+
+    /// An object that has got another value than the archive's is no concern of this Restore.
+    async fn outdated_access(
+        &self,
+        plan: &Plan,
+    ) -> Result<BTreeMap<ObjectKey, String>, Interrupted> {
+        let mut all = BTreeMap::new();
+        for (key, cause) in plan.index.access.outdated.iter().filter(|it| plan.item(it.0).is_some())
+        {
+            let live = self.cluster.read_object(key).await?;
+            let why = match key.is_rbac() {
+                true => format!("was revoked after the backup, but {cause}. Revoke it again"),
+                false => format!(
+                    "was rotated after the backup, but has its earlier value, because {cause}. Rotate it again"
+                ),
+            };
+            all.extend(
+                live.is_none_or(|(_, it)| plan.is_equal(key, it, false))
+                    .then(|| (key.clone(), why)),
+            );
+        }
+        Ok(all)
     }
 
     /// A user who has chosen a time wants no later work.

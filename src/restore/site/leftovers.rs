@@ -16,8 +16,6 @@ use crate::restore::objects::{
     ObjectWriter, OwnerPatch, WriteError, WriteOutcome, Written, differences,
 };
 
-pub const RUNS_AGAIN: &str = "had not finished at the time of the backup, and runs again";
-
 /// Creates these objects and reads them back. Returns those that exist now.
 ///
 /// A controller has numbered the `running` revisions from 1. They get their old numbers back, or `rollout undo` would skip a release.
@@ -65,15 +63,6 @@ pub async fn restore(
             Err(WriteError::Retry(reason, why)) => return Err(Interrupted::Waiting(reason, why)),
             Ok(WriteOutcome::Matches(_)) => {}
             _ => continue,
-        }
-        if item.runs {
-            plan.notices.push(notice(
-                &plan.name,
-                &key,
-                &item.api_version,
-                Reason::RunsAgain,
-                RUNS_AGAIN,
-            ));
         }
         restored.insert(key);
     }

@@ -1,5 +1,6 @@
 //! The parts from which a Site is prepared, planned, written and verified.
 
+mod access;
 mod added;
 pub mod app;
 pub mod attempt;

@@ -8,17 +8,14 @@ use super::attempt::Interrupted;
 use super::crd_defaults::CrdDefaults;
 use crate::cluster::Context;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::Reason;
-use crate::kinds::names;
-use crate::kinds::{DataSource, NotProved, PlanBackup, RestoreData, Time};
+use crate::kinds::{DataSource, NotProved, PlanBackup, Reason, RestoreData, Time, names};
 use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::{Index, notice, storage_classes};
 use crate::restore::job::{DrillHooks, Earlier, Job};
-use crate::store::CatalogueEntry;
-use crate::store::Released;
 use crate::store::{
-    ArchiveReader, CataloguedData, Expected, Identity, RawEntry, Store, StoreError,
+    ArchiveReader, CatalogueEntry, CataloguedData, Expected, Identity, RawEntry, Released, Store,
+    StoreError,
 };
 
 /// The objects of an archive that was indexed before.
@@ -44,6 +41,7 @@ impl Entries<'_> {
         };
 
         let Some(entry) = reader.next().await? else { return Ok(None) };
+        let entry = self.index.access.advanced.get(&entry.key).cloned().unwrap_or(entry);
         if let Some(item) = self.index.items.get(&entry.key).filter(|it| !it.matches_entry(&entry))
         {
             let why = "the archive changed during the restore";

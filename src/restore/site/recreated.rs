@@ -114,7 +114,7 @@ pub async fn check(
 
 /// Whether a notice of [`check`] reports an object that it has restored.
 pub fn is_about_write(notice: &RestoreFailure) -> bool {
-    [Reason::Restored, Reason::RunsAgain].iter().any(|reason| notice.reason == reason.as_str())
+    notice.reason == Reason::Restored.as_str()
 }
 
 /// Returns the derived objects whose owner this restore created. An owner that already existed may

@@ -15,10 +15,6 @@ struct Done {
     position: u64,
     act: Act,
     is_undone: bool,
-    /// Whether it is undone because the object that it had replaced is back.
-    is_stand_in: bool,
-    /// The index of the undone action whose value it has written again.
-    repeats: Option<usize>,
 }
 
 impl Done {
@@ -34,6 +30,8 @@ impl Done {
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     actions: Vec<Done>,
+    /// The positions of the reverts to a backup.
+    pub reverts: Vec<u64>,
     /// Set once the users' actions no longer say what the object should be.
     pub is_ambiguous: bool,
 }
@@ -48,17 +46,10 @@ impl Oracle {
                 .map(|at| Act::Set(at, new[at]))
                 .collect(),
         };
-        self.actions.extend(acts.into_iter().map(|act| Done {
-            position,
-            act,
-            is_undone: false,
-            is_stand_in: false,
-            repeats: None,
-        }));
+        self.actions.extend(acts.into_iter().map(|act| Done { position, act, is_undone: false }));
     }
 
     pub fn replay(&self) -> Option<Data> {
-        let mut states: Vec<Option<Data>> = vec![];
         let mut state: Option<Data> = None;
         for done in &self.actions {
             match done.act {
@@ -66,13 +57,10 @@ impl Oracle {
                 // A stand-in would have found its name taken.
                 Act::Create(data) => state = state.or(Some(data)),
                 Act::Set(field, value) => {
-                    let value =
-                        done.repeats.and_then(|at| states[at]).map_or(value, |it| it[field]);
                     state.iter_mut().for_each(|it| it[field] = value);
                 }
                 Act::Delete => state = None,
             }
-            states.push(state);
         }
         state
     }
@@ -84,41 +72,42 @@ impl Oracle {
         );
 
         for &at in &selected {
-            let has_existed = Self { actions: self.actions[..at].to_vec(), is_ambiguous: false }
-                .replay()
-                .is_some();
+            let has_existed =
+                Self { actions: self.actions[..at].to_vec(), ..Self::default() }.replay().is_some();
             let (earlier, later) = self.actions.split_at_mut(at + 1);
             let done = &mut earlier[at];
+            // A revert that returns to this value may be later work, or only take back what lay between.
+            let is_repeat = |it: &Done| {
+                self.reverts.contains(&it.position)
+                    && (0..2).any(|field| {
+                        it.value(field).is_some() && it.value(field) == done.value(field)
+                    })
+            };
+            self.is_ambiguous |= later.iter().any(is_repeat);
+
+            let is_new = !done.is_undone;
             done.is_undone |= match done.act {
                 // An object stays while later work builds on it.
                 Act::Create(data) => at == selected[0] && state.is_none_or(|it| it == data),
                 _ => true,
             };
 
-            // The values of a stand-in are the mistake that follows from a deletion.
-            let mut mistakes =
-                Vec::from_iter(matches!(done.act, Act::Set(..)).then(|| done.clone()));
+            // The edits of a removed object go with it.
+            if is_new && done.is_undone && matches!(done.act, Act::Create(_)) && state.is_some() {
+                let edits = later.iter_mut().take_while(|it| matches!(it.act, Act::Set(..)));
+                edits.for_each(|it| it.is_undone = true);
+            }
+
             let mut is_returning = has_existed && matches!(done.act, Act::Delete);
 
             for other in later {
                 match other.act {
-                    // To write the same value again, or to delete again, repeats the mistake.
-                    Act::Set(field, value)
-                        if mistakes.iter().any(|it| it.value(field) == Some(value)) =>
-                    {
-                        other.repeats = other.repeats.max(Some(at))
-                    }
+                    // To delete again repeats the mistake.
                     Act::Delete if is_returning => {
                         other.is_undone |= state.is_none();
                         is_returning = other.is_undone;
                     }
                     Act::Create(_) if is_returning => {
-                        other.is_stand_in |= !other.is_undone;
-                        // The values of a removed object are no mistake in a later one.
-                        mistakes.retain(|it| it.is_stand_in || !other.is_stand_in);
-                        let is_first = mistakes.is_empty()
-                            || other.is_stand_in && mistakes.iter().all(|it| !it.is_stand_in);
-                        mistakes.extend((is_first || !other.is_undone).then(|| other.clone()));
                         other.is_undone = true;
                     }
                     _ => {}

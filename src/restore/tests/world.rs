@@ -158,6 +158,11 @@ impl World {
                     assert_eq!(data, data_of(&self.backup[key]));
                     let restore = format!("revert-{value}");
                     self.write(key, Some(data), Some(Writer::Reprieve(Some(restore.clone()))));
+                    self.oracles
+                        .entry(key.clone())
+                        .or_default()
+                        .reverts
+                        .push(self.cluster.revision);
                     let mut without = self.oracles[key].clone();
                     without.undo(&[self.cluster.revision]);
                     self.undos.entry(key.clone()).or_default().push((restore, without));

@@ -79,11 +79,6 @@ pub async fn read(
     purpose: Purpose,
 ) -> Result<Found, SourceError> {
     let now = undo.now;
-    let start_of = |site: &Site| {
-        since
-            .unwrap_or(undo.coverage.start_of(&site.spec.policy_ref.name, now))
-            .max(undo.since(site))
-    };
     let files =
         (LISTED_FILES / sites.len().max(1)).clamp(LISTED_FILES_OF_SITE.0, LISTED_FILES_OF_SITE.1);
     // The work of other tenants must not push an accident out of the list.
@@ -92,14 +87,14 @@ pub async fn read(
     let mut sites = sites.to_vec();
     sites.sort_by_key(|it| !is_hurt(it));
     let sites = &sites[..];
-    let reads = stream::iter(0..sites.len()).map(|at| {
-        Box::pin(read_site(undo, sites[at], start_of(sites[at]), purpose, files_of(sites[at])))
-    });
+    let reads = stream::iter(0..sites.len())
+        .map(|at| Box::pin(read_site(undo, sites[at], since, purpose, files_of(sites[at]))));
     let mut reads = reads.buffered(MAX_IN_FLIGHT);
 
     let mut gaps = Gaps::default();
     let mut all = vec![];
     let mut count = 0;
+    let mut starts = vec![];
     for &site in sites {
         if count > MAX_EVENTS {
             let cause = format!(
@@ -107,9 +102,17 @@ pub async fn read(
             );
             gaps.add(
                 site,
-                vec![Gap { fault: Fault::TooManyVersions, ..Gap::new(start_of(site), now, cause) }],
+                vec![Gap {
+                    fault: Fault::TooManyVersions,
+                    ..Gap::new(
+                        since.unwrap_or(undo.coverage.start_of(&site.spec.policy_ref.name, now)),
+                        now,
+                        cause,
+                    )
+                }],
             );
-        } else if let Some((events, its_gaps)) = reads.next().await.transpose()? {
+        } else if let Some((start, events, its_gaps)) = reads.next().await.transpose()? {
+            starts.push(start);
             count += events.len();
             gaps.add(site, its_gaps);
             all.push((Arc::new(Identity::of(site)), events));
@@ -118,26 +121,30 @@ pub async fn read(
 
     let last_position =
         all.iter().flat_map(|(_, events)| events).map(|it| it.position).max().unwrap_or(0);
-    let earliest = sites.iter().copied().map(start_of).min();
+    let earliest = starts.into_iter().min();
     Ok(Found { entries: group(all), gaps, since: earliest, last_position })
 }
 
+/// Also returns the start of its period.
 async fn read_site(
     undo: &Undo<'_>,
     site: &Site,
-    start: Time,
+    since: Option<Time>,
     purpose: Purpose,
     files: usize,
-) -> Result<(Vec<Event>, Vec<Gap>), SourceError> {
+) -> Result<(Time, Vec<Event>, Vec<Gap>), SourceError> {
+    let journals = undo.journals_of(site).await?;
+    let own_since = Undo::own_since(site, &journals.0, undo.source.since_time);
+    let window = undo.coverage.start_of(&site.spec.policy_ref.name, undo.now);
+    let start = since.or(journals.0.inherited_since()).unwrap_or(window).max(own_since);
     // The events before the period decide where its first entries begin.
-    let since = start.plus_seconds(-MAX_PAUSE_SECONDS).max(undo.since(site));
+    let since = start.plus_seconds(-MAX_PAUSE_SECONDS).max(own_since);
     let query = match purpose {
         Purpose::List { until } => {
             Query { last_files: Some((files, until)), ..Query::deletions(since) }
         }
         Purpose::Resolve { until, .. } => Query { until: Some(until), ..Query::deletions(since) },
     };
-    let journals = undo.journals_of(site).await?;
     let namespaces = site.namespace_names();
     let is_own = |key: &ObjectKey| key.namespace.iter().all(|it| namespaces.contains(it));
 
@@ -175,7 +182,7 @@ async fn read_site(
             events_of(&all.versions, hidden, |_| true)
         }
     };
-    Ok((events, all.gaps))
+    Ok((start, events, all.gaps))
 }
 
 fn pause_after(version: &Version, now: Time) -> Gap {

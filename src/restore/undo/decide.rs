@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::databases::{Databases, LiveMember};
+use super::meant;
 use super::routine::{self, ByKey};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
@@ -63,6 +64,8 @@ pub struct Selected<'a> {
     pub deleted_earlier: Vec<&'a ObjectKey>,
     /// For a name that was deleted again after its chosen version, the last of those deletions.
     pub later: HashMap<&'a ObjectKey, &'a Version>,
+    /// The names whose chosen version has replaced an earlier one on purpose, each with the last such deletion.
+    pub superseded: HashMap<&'a ObjectKey, &'a Version>,
 }
 
 pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
@@ -115,6 +118,17 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
             // A PVC would follow its Pod again, so it comes from the record on its volume.
             Some(_) => is_routine && it.lifetime != Lifetime::OfPod,
         });
+        let mut own = facts.each_once(all.iter().copied().filter(|it| !is_late(it)));
+        own.sort_by_key(|it| (it.seen, it.instance.created, it.revision));
+        let superseded = meant::superseded(&own, facts.versions);
+        if let Some(last) = own.iter().rfind(|it| superseded.contains(&*it.instance.uid)) {
+            selected.superseded.insert(key, last);
+            all.retain(|it| {
+                !superseded.contains(&*it.instance.uid)
+                    && (it.origin != Origin::Backup || it.seen > last.seen)
+            });
+        }
+
         let chosen = if key.is_pvc() { facts.first_claim(&all) } else { facts.first_object(&all) };
         selected.restored.extend(chosen);
 
@@ -244,7 +258,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Returns the last state of the object that was deleted first. A later one is often a controller's replacement.
+    /// Returns the last state of the object that was deleted first. A later one has only replaced its loss.
     fn first_object(&self, all: &[&'a Version]) -> Option<&'a Version> {
         let of = |origin| all.iter().copied().filter(move |it| it.origin == origin);
         let (deleted, saved) = (of(Origin::Deletion).next(), of(Origin::Backup).next());

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt};
 
 use super::namespaces::{Namespaces, State};
@@ -194,17 +195,14 @@ impl<'a> Undo<'a> {
                 .notices
                 .extend(notices::leaving(&Vec::from_iter(leaving.map(|it| it.name_any()))));
 
-            let unrecorded =
-                sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
+            let unrecorded = sites.extract_if(.., |it| {
+                !self.has_bin(it) && self.claims_of(it, self.source.since_time).is_empty()
+            });
             choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
         }
         let limits = self.limits(&Vec::from_iter(&sites));
         choice.failures.extend(limits.failures);
         choice.notices.extend(limits.notices);
-        let newer = sites
-            .iter()
-            .filter(|it| !self.source.has_entries() && self.since(it) > self.source.since_time);
-        choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));
         sites
     }
 
@@ -221,14 +219,32 @@ impl<'a> Undo<'a> {
         Ok(())
     }
 
-    /// Returns the journal of this Site object, and that of earlier ones with its ID.
+    /// Returns the journal of the Site, and that of earlier Site objects in other namespaces. One in the same namespaces
+    /// was the same tenant, as before a reinstallation.
     pub async fn journals_of(&self, site: &Site) -> Result<(Journal, Journal), SourceError> {
         let identity = Identity::of(site);
         let policy = &site.spec.policy_ref.name;
         let coverage = Some(self.coverage.clone());
         let opened = Journal::open(self.store, &identity, policy, coverage, self.now).await;
         let journal = opened.map_err(|it| store_error(&it))?.with_policies(site.policies(self.now));
-        Ok(journal.of_history(site.history()).split_by_uid())
+        let (mut own, mut foreign) = journal.of_history(site.history()).split_by_uid();
+        if foreign.is_empty() {
+            return Ok((own, foreign));
+        }
+
+        let api = Api::<Namespace>::all(self.ctx.client.clone());
+        let mut created = vec![];
+        for name in site.namespace_names() {
+            let live = api
+                .get_metadata_opt(&name)
+                .await
+                .during("read a namespace")
+                .map_err(unavailable)?;
+            let time = live.and_then(|it| it.metadata.creation_timestamp.as_ref().map(Time::from));
+            created.push(time.unwrap_or(self.now));
+        }
+        own.inherit(&mut foreign, created.into_iter().max().unwrap_or(self.now).plus_seconds(1));
+        Ok((own, foreign))
     }
 
     /// Reads nothing unless the Site's policy has `statefulKinds`.
@@ -250,24 +266,17 @@ impl<'a> Undo<'a> {
         self.coverage.policies.contains_key(&site.spec.policy_ref.name)
     }
 
-    /// What was deleted before the Site existed or started empty may have been another tenant's.
-    pub fn since(&self, site: &Site) -> Time {
-        Self::own_since(site, self.source.since_time)
+    /// What was deleted before the Site's journal began, or before it started empty, may have been another tenant's.
+    pub fn own_since(site: &Site, journal: &Journal, since: Time) -> Time {
+        let created = site.metadata.creation_timestamp.as_ref().map(Time::from);
+        let start = journal.inherited_since().or(created);
+        start.into_iter().chain(site.history().own_since()).fold(since, Time::max)
     }
 
-    pub fn own_since(site: &Site, since: Time) -> Time {
-        site.metadata
-            .creation_timestamp
-            .iter()
-            .map(Time::from)
-            .chain(site.history().own_since())
-            .fold(since, Time::max)
-    }
-
-    pub fn claims_of(&self, site: &Site) -> Vec<Version> {
+    pub fn claims_of(&self, site: &Site, since: Time) -> Vec<Version> {
         let is_own = |it: &&Version| {
             let volume = it.volume.as_ref().and_then(|name| self.disks.volumes.get(name));
-            it.seen >= self.since(site)
+            it.seen >= since
                 && volume.and_then(|it| it.site_id.as_ref()).is_none_or(|id| *id == site.spec.id)
         };
         let namespaces = site.status.iter().flat_map(|it| &it.namespaces);

@@ -7,6 +7,7 @@ pub(crate) mod deletions;
 mod entries;
 pub(super) mod failures;
 pub(super) mod fleet;
+mod meant;
 mod namespaces;
 pub(super) mod notices;
 pub mod observe;
@@ -67,6 +68,7 @@ pub async fn choose(
     let mut after = Outside::default();
     let mut gaps = vec![];
     let mut changed = vec![];
+    let mut newer = vec![];
     let mut skipped = Skipped::default();
     let mut unmatched = undo.include.to_vec();
     let mut to_review = BTreeSet::new();
@@ -80,6 +82,10 @@ pub async fn choose(
         choice.failures.extend(part.choice.failures);
         choice.notices.extend(part.choice.notices);
         changed.extend((part.has_changes && !source.changes).then(|| part.gaps.site.name.clone()));
+        newer.extend(
+            (part.since > since && !source.has_entries())
+                .then(|| (part.gaps.site.name.clone(), part.since)),
+        );
         gaps.push(part.gaps);
         skipped.add(part.routine);
         for (key, time) in part.outside {
@@ -96,6 +102,7 @@ pub async fn choose(
     let mut of_fleet = notices::of_gaps(&gaps);
     of_fleet.extend(before.notice("before").into_iter().chain(after.notice("after")));
     of_fleet.extend(skipped.notices().chain(notices::changed(&changed)));
+    of_fleet.extend(notices::newer(newer.into_iter()));
     of_fleet.extend(notices::remaining(&choice.notices));
     choice.notices.splice(..0, of_fleet);
 

@@ -7,8 +7,9 @@ use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
 use crate::journal::facts::{Origin, Version};
+use crate::journal::timeline::event::event_hash;
 use crate::kinds::format::{counted, listed, shell_word, site_argument};
-use crate::kinds::{Command, Reason, RestoreFailure, Time};
+use crate::kinds::{Command, EntryId, Reason, RestoreFailure, Time};
 use crate::restore::archive;
 use crate::restore::job::failure;
 use crate::store::Identity;
@@ -20,6 +21,24 @@ pub fn named<'a>(keys: impl Iterator<Item = &'a ObjectKey>) -> Option<String> {
     all.sort();
     all.dedup();
     (!all.is_empty()).then(|| listed(&all, MAX_NAMED))
+}
+
+/// A PVC that a person has created again, and that was then deleted without any workload, may have been an empty
+/// stand-in. Only the user knows which volume has the data.
+pub fn doubtful_volumes(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> {
+    let has_workload = selected.restored.iter().any(|it| it.key.group == "apps");
+    let chosen =
+        selected.restored.iter().filter(|it| it.key.is_pvc() && it.is_by_hand && !has_workload);
+    let doubt = |it: &&Version| {
+        let earlier = selected.superseded.get(&it.key)?.volume.clone()?;
+        let why = "was deleted twice, and gets its last volume. If that was only an empty replacement, run";
+        let command = Command::FromBin { id: &site.id, volumes: vec![earlier] };
+        Some(
+            archive::notice(&site.name, &it.key, "v1", Reason::VolumeInBin, why)
+                .with_command(Some(command)),
+        )
+    };
+    chosen.filter_map(doubt).collect()
 }
 
 pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> {
@@ -59,8 +78,19 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
     let repeated = selected.restored.iter().filter_map(|chosen| {
         Some((Reason::SeveralVersions, versions(site, chosen, selected.later.get(&chosen.key)?)))
     });
+    let replaced = selected.restored.iter().filter(|it| !it.key.is_pvc()).filter_map(|it| {
+        let first = selected.superseded.get(&it.key)?;
+        let id = EntryId::new(event_hash(first), first.seen);
+        let why = format!(
+            "{} gets its last version, because the one before was replaced on purpose at {}. To get that one, undo the entry {id} alone, with --revert",
+            it.key, first.seen
+        );
+        Some((Reason::Excluded, why))
+    });
+
     from_backup
         .into_iter()
+        .chain(replaced)
         .chain(earlier)
         .chain(purged)
         .chain(repeated)
@@ -73,7 +103,7 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
 /// Says which version of a name comes back, and how to get the last one.
 fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
     let choice = format!(
-        "{} was deleted more than once, and gets its first version, from {}",
+        "{} was deleted more than once, and gets its first version, from {}, because the next one only replaced that loss",
         chosen.key, chosen.seen
     );
     if last.seen <= chosen.seen {

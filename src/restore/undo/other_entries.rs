@@ -79,7 +79,7 @@ async fn earlier_deletions(
     }
 
     let now = undo.ctx.now();
-    let since = Undo::own_since(site, now.plus_seconds(-MAX_AGE_SECONDS));
+    let since = Undo::own_since(site, journal, now.plus_seconds(-MAX_AGE_SECONDS));
     let query = Query { last_files: Some((MAX_FILES, now)), ..Query::deletions(since) };
     let read = journal.read(&mut Archives::default(), query, |key| missing.contains(key)).await;
     let mut deletions = read.map_err(|it| Error::other("read the journal", it))?.versions;

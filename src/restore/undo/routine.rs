@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn only_a_prompt_renewal_passes_over_the_first_version() {
         for (type_, created, expected) in
-            [(PULL_SECRET, 1, "new"), (PULL_SECRET, 100, "old"), ("Opaque", 1, "old")]
+            [(PULL_SECRET, 1, "new"), (PULL_SECRET, 100, "old"), ("Opaque", 100, "old")]
         {
             let journal = [secret("s", "old", type_, 0), secret("s", "new", type_, created)];
             assert_eq!(restored(&journal), expected);

@@ -67,6 +67,8 @@ struct Observed {
 /// One Site's part of an undo.
 pub struct Part {
     pub choice: Choice,
+    /// The start of its period.
+    pub since: Time,
     pub gaps: SiteGaps,
     pub restored: Vec<ObjectKey>,
     pub routine: Vec<(ObjectKey, Routine)>,
@@ -110,7 +112,7 @@ impl<'a> SiteUndo<'a> {
         Self {
             uncertain: Uncertain::default(),
             identity: Identity::of(&site),
-            since: undo.since(&site),
+            since: Undo::own_since(&site, &journal, undo.source.since_time),
             now: undo.ctx.now(),
             lost_namespaces: undo.namespaces.lost_by(&site),
             archives: Archives::new(undo.source.changes),
@@ -166,6 +168,7 @@ impl<'a> SiteUndo<'a> {
         let (mut selected, mut planned) = planned.map_err(unavailable)?;
         choice.notices = planned.notices(&self.identity.name);
         choice.failures.extend(planned.failures(&self.identity.name));
+        choice.failures.extend(planned.repetitions(&self.identity));
         uncertain.left.retain(|key| {
             undo.is_selected(key)
                 && selected.restored.iter().all(|it| it.key != *key || it.is_change())
@@ -238,10 +241,12 @@ impl<'a> SiteUndo<'a> {
         selected.restored.retain(|it| undo.is_selected(&it.key));
         selected.deleted_earlier.retain(|key| undo.is_selected(key));
         selected.routine.retain(|(key, _)| undo.is_selected(key));
+        choice.failures.extend(notices::doubtful_volumes(&self.identity, &selected));
         choice.notices.extend(notices::of_site(&self.identity, &selected));
         let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {
             has_changes: self.journal.has(Origin::Change, &period),
+            since: self.since,
             may_need_consent: has_work && may_change && !is_flagged(&self.site),
             outside,
             choice,
@@ -329,7 +334,7 @@ impl<'a> SiteUndo<'a> {
     async fn read_deletions(&mut self) -> Result<(), SourceError> {
         let Undo { source, include, .. } = self.undo;
         let since = self.since.plus_seconds(-source.lead_seconds());
-        let query = Query::deletions(Undo::own_since(&self.site, since));
+        let query = Query::deletions(Undo::own_since(&self.site, &self.journal, since));
         let namespaces = self.site.namespace_names();
         let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
         let entries = self.journal.read(&mut self.archives, query, is_own).await;
@@ -338,7 +343,7 @@ impl<'a> SiteUndo<'a> {
         self.spared = source.take_spared(include, &mut entries.versions);
         self.uncertain.sort_out(source, include, &mut entries.versions);
         self.deletions = Deletions::of(&self.identity, entries, self.undo.source.until_time);
-        self.deletions.versions.extend(self.undo.claims_of(&self.site));
+        self.deletions.versions.extend(self.undo.claims_of(&self.site, self.since));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Decides where the data of a PVC comes from. Pure.
 //!
 //! 1. The volume that the PVC had last, if it provably continues the data of the backup, was not replaced, and the user
-//!    asked for the latest state.
+//!    asked for the latest state, or for the time at which it lost its PVC.
 //! 2. The backup's snapshot and its copy in the store. A snapshot that the driver cannot confirm comes second.
 //! 3. Any other volume for the PVC, a user's snapshot, or nothing. These are used only if the data of the
 //!    backup does not exist, and never because it is hard to get.
@@ -399,6 +399,19 @@ fn later(facts: &Facts) -> Option<Candidate> {
         .then(|| candidate(Source::Later(volume.name.clone()), data))
 }
 
+/// A volume that has lost its PVC within this time after the requested one has the data of that time.
+const SAME_TIME_SECONDS: i64 = 60;
+
+/// Returns how long a volume stayed in use after the requested time, if it has writes from before it that the backup
+/// lacks. The exact time of a backup asks for that backup.
+fn use_after_time(facts: &Facts, volume: &Volume) -> Option<i64> {
+    let at = facts.options.at.filter(|it| Some(*it) > facts.backup.time)?;
+    let may_be_used = facts.wanted.operation == Operation::Restore
+        && volume.is_retained
+        && !is_unwritten(facts, volume);
+    may_be_used.then(|| volume.released.unwrap_or(facts.now).seconds_since(at))
+}
+
 fn original(facts: &Facts) -> Option<Candidate> {
     let (wanted, forced) =
         (&facts.wanted, facts.options.from == DataSource::Volume || is_undone(facts));
@@ -425,6 +438,7 @@ fn original(facts: &Facts) -> Option<Candidate> {
     ) {
         return unusable(why);
     }
+    let in_use_after = use_after_time(facts, volume);
     let is_replaced = volume.is_replaced;
     let is_other = !is_same_storage(facts, volume) && !volume.is_restored;
     let doubt = match facts.successor() {
@@ -434,7 +448,7 @@ fn original(facts: &Facts) -> Option<Candidate> {
                 .to_owned(),
         ),
         Some(later) => Some(format!("the PVC has had the volume {} since", later.name)),
-        None => (!facts.options.wants_latest)
+        None => (!facts.options.wants_latest && in_use_after.is_none())
             .then(|| "it may be newer than the requested backup".to_owned()),
     };
     let doubt = doubt
@@ -464,6 +478,17 @@ fn original(facts: &Facts) -> Option<Candidate> {
             Reason::DiskMissing,
             format!("{why}. For the older data of the backup, add --from={flag}"),
         )))
+    } else if in_use_after > Some(SAME_TIME_SECONDS)
+        && doubt.is_none()
+        && facts.options.from == DataSource::Best
+        && facts.backup.has_data()
+    {
+        let flag = if facts.backup.copy.is_some() { "store" } else { "snapshot" };
+        let why = format!(
+            "its volume {name} has the writes up to that time and later ones, and the backup lacks some of the earlier ones. \
+             For the volume, add --from=volume. For the backup, add --from={flag}"
+        );
+        Err(Unusable::Stop(Stop::Failed(Reason::DiskMissing, why)))
     } else if let Some(doubt) =
         doubt.as_ref().filter(|_| is_replaced || is_other && facts.backup.has_data())
     {

@@ -138,6 +138,8 @@ pub struct Options {
     pub from: DataSource,
     /// Whether the user asked for the latest state, and not for a time or a backup.
     pub wants_latest: bool,
+    /// The time that the user has asked for.
+    pub at: Option<Time>,
     /// Whether the archive has the PVC as it was deleted, so that the volume which it names is the right one.
     pub trusts_volume_name: bool,
     pub accepts_loss: bool,

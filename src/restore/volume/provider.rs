@@ -37,11 +37,12 @@ impl Options {
     pub fn of(restore: &Restore) -> Self {
         let (spec, source) = (&restore.spec, &restore.spec.source);
         let data = spec.data.clone().unwrap_or_default();
-        let has_time = source.sites.iter().chain(&source.apps).any(|it| it.at_time.is_some())
-            || source.at_time.is_some();
+        let at =
+            source.sites.iter().chain(&source.apps).find_map(|it| it.at_time).or(source.at_time);
         Self {
             from: data.from.unwrap_or_default(),
-            wants_latest: !has_time && source.backup_refs.is_none() && spec.rollback.is_none(),
+            at,
+            wants_latest: at.is_none() && source.backup_refs.is_none() && spec.rollback.is_none(),
             trusts_volume_name: source.recycle_bin.is_some(),
             accepts_loss: spec.accept_data_loss,
             skips_safety: data.skip_safety_backup,

@@ -93,11 +93,7 @@ async fn previews_and_reverts_without_surprises() {
     office.run("auditor", "diff acme", 1, &["reprieve-restorer"]);
     office.run("auditor", "backup ls acme", 0, &[&good, "only the Backup objects"]);
 
-    let fragments = [
-        "this name is banned",
-        "grants ClusterRole edit again to User mallory",
-        "invoices: runs again",
-    ];
+    let fragments = ["this name is banned", "contractor: was revoked after the backup"];
     let preview = office.run("oncall", "restore site site-4711 --dry-run", 3, &fragments);
     let report = office.json("oncall", "restore site/acme --dry-run");
     for (name, expected) in [("gone", "Create"), ("banned", "Refuse"), ("payment", "Skip")] {
@@ -117,7 +113,7 @@ async fn previews_and_reverts_without_surprises() {
         terminal.shows("Restore now?");
         terminal.send_keys("n\n");
         let screen = terminal.exits(3);
-        assert!(screen.contains("mallory"), "{screen}");
+        assert!(screen.contains("contractor"), "{screen}");
     }
     objects.expect_untouched(&office.snapshot("acme").await, "after the dry runs");
     assert_eq!(office.stored(""), files, "a dry run must not write to the store");

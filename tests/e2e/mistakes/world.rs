@@ -109,7 +109,13 @@ impl World {
     fn write_object(&mut self, site: usize, kind: &str, number: usize) {
         // Sixteen hexadecimal digits are also valid base64, which a Secret needs.
         let tenant = &mut self.tenants[site];
-        let content = format!("{}{:012x}", tenant.marker, self.random.u64(..1 << 48));
+        let value = self.random.u64(..1 << 48);
+        // The model has no journal, from which a restore takes the later value of a Secret.
+        let content = format!(
+            "{}{:012x}",
+            tenant.marker,
+            if kind == "Secret" { number as u64 } else { value }
+        );
         let name = format!("{PREFIX}{number}");
         let object = json!({
             "apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": tenant.name},

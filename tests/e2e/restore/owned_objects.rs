@@ -92,13 +92,10 @@ async fn an_owner_comes_back_with_what_it_owned_and_a_repair_keeps_its_source() 
         assert_eq!(admin.get(&format!("secret {name} -n acme"))["data"]["key"], "Z29vZA==");
     }
 
-    step("the status names a Job that runs again");
+    step("a named Job comes back");
     admin.kubectl("delete job invoices -n acme").expect_ok();
-    restorer.expect_line(
-        "restore site site-1 --object job/invoices",
-        0,
-        &["acme/invoices", "runs again"],
-    );
+    restorer.expect_line("restore site site-1 --object job/invoices", 0, &["acme/invoices"]);
+    assert_eq!(admin.get("job invoices -n acme")["spec"]["suspend"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]

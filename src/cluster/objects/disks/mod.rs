@@ -5,6 +5,7 @@ pub mod class;
 pub mod data;
 pub mod identity;
 pub mod index;
+pub mod members;
 pub mod nodes;
 pub mod sets;
 pub(crate) mod snapshot_lists;

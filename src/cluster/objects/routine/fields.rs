@@ -40,7 +40,32 @@ impl ChangedField {
     }
 }
 
-/// A field that has got a third value after a write.
+/// The fields that later work has written. They stay, whatever their values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fixed {
+    Paths(BTreeSet<String>),
+    All,
+}
+
+impl Fixed {
+    pub const NONE: Self = Self::Paths(BTreeSet::new());
+
+    /// Whether one of them is this field, lies inside it, or contains it.
+    pub fn touches(&self, path: &str) -> bool {
+        let Self::Paths(all) = self else { return true };
+        all.iter().any(|it| path.is_empty() || overlap(it, path))
+    }
+}
+
+/// Whether two paths name one field, or one lies inside the other.
+pub fn overlap(one: &str, other: &str) -> bool {
+    let contains = |outer: &str, inner: &str| {
+        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    };
+    contains(one, other) || contains(other, one)
+}
+
+/// A field that somebody has written again after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overwritten {
     pub path: String,
@@ -126,7 +151,7 @@ impl<'a> Write<'a> {
     }
 
     /// Like [`Self::reverted`], for only the fields that the `later` write has changed.
-    fn reverted_under(&self, later: &Write<'_>, current: &mut Value) {
+    fn reverted_under(&self, later: &Write<'_>, current: &mut Value, fixed: &Fixed) {
         let Some((own, theirs)) = self.split().zip(later.split()) else { return };
         for (name, write) in own {
             let Some((_, later)) = theirs.iter().find(|it| it.0 == name) else { continue };
@@ -135,8 +160,8 @@ impl<'a> Write<'a> {
             let mut all: Map<_, _> =
                 now.iter().map(|(name, it)| ((*name).to_owned(), (*it).clone())).collect();
             match all.get_mut(name).filter(|_| write.split().is_some() && later.split().is_some()) {
-                Some(inner) => write.reverted_under(later, inner),
-                None => match write.reverted(all.get(name), &mut vec![]) {
+                Some(inner) => write.reverted_under(later, inner, fixed),
+                None => match write.reverted(all.get(name), fixed, &mut vec![]) {
                     Some(value) => _ = all.insert(name.to_owned(), value),
                     None => _ = all.remove(name),
                 },
@@ -149,11 +174,16 @@ impl<'a> Write<'a> {
         }
     }
 
-    fn reverted(&self, current: Field<'_>, kept: &mut Vec<Overwritten>) -> Option<Value> {
+    fn reverted(
+        &self,
+        current: Field<'_>,
+        fixed: &Fixed,
+        kept: &mut Vec<Overwritten>,
+    ) -> Option<Value> {
         if self.before == self.after || current == self.before {
             return current.cloned();
         }
-        if current == self.after {
+        if current == self.after && !fixed.touches(&self.path) {
             return self.before.cloned();
         }
 
@@ -167,7 +197,7 @@ impl<'a> Write<'a> {
         let mut result: Map<_, _> =
             now.iter().map(|(name, it)| ((*name).to_owned(), (*it).clone())).collect();
         for (name, write) in inner {
-            match write.reverted(now.get(name).copied(), kept) {
+            match write.reverted(now.get(name).copied(), fixed, kept) {
                 Some(value) => result.insert(name.to_owned(), value),
                 None => result.remove(name),
             };
@@ -221,20 +251,36 @@ pub fn has_value(object: &Value, path: &str, value: u32) -> bool {
 /// Gives each field that still has its value from `after` the one from `before`. Returns the fields
 /// that have got a third value since.
 pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<Overwritten> {
+    revert_except(before, after, current, &Fixed::NONE)
+}
+
+/// Also leaves and returns the `fixed` fields.
+pub fn revert_except(
+    before: &Value,
+    after: &Value,
+    current: &mut Value,
+    fixed: &Fixed,
+) -> Vec<Overwritten> {
     let mut kept = vec![];
-    let reverted = Write::of_object(&comparable(before), &comparable(after))
-        .reverted(Some(current), &mut kept);
+    let reverted = Write::of_object(&comparable(before), &comparable(after)).reverted(
+        Some(current),
+        fixed,
+        &mut kept,
+    );
     *current = reverted.unwrap_or_default();
     kept
 }
 
-/// Like [`revert`] for the `earlier` write, but leaves the fields that the `later` one has not changed.
+/// Like [`revert_except`] for the `earlier` write, but leaves the fields that the `later` one has not changed.
 /// Each is a version before and after.
-pub fn revert_under(earlier: [&Value; 2], later: [&Value; 2], current: &mut Value) {
+pub fn revert_under(earlier: [&Value; 2], later: [&Value; 2], current: &mut Value, fixed: &Fixed) {
     let [before, after] = earlier.map(comparable);
     let later = later.map(comparable);
-    Write::of_object(&before, &after)
-        .reverted_under(&Write::of_object(&later[0], &later[1]), current);
+    Write::of_object(&before, &after).reverted_under(
+        &Write::of_object(&later[0], &later[1]),
+        current,
+        fixed,
+    );
 }
 
 #[cfg(test)]

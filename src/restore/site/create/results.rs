@@ -9,13 +9,11 @@ use serde_json::Value;
 use super::inputs::Inputs;
 use super::policy::{Policy, Verdict, is_namespace};
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::Command;
-use crate::kinds::{OnConflict, Reason, RestoreFailure};
+use crate::kinds::{Command, OnConflict, Reason, RestoreFailure};
 use crate::restore::archive::transform::{self, owner_keys};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::objects::{LiveObject, Written};
 use crate::restore::site::attempt::{Created, Interrupted};
-use crate::restore::site::leftovers::RUNS_AGAIN;
 use crate::restore::site::namespaces::adopted::describe_foreign;
 
 /// The current UIDs of owners, and the objects that the owner pass must complete.
@@ -124,7 +122,8 @@ impl<'a> Results<'a> {
                     && self.inputs.context.rules.has_backup();
                 let is_new = seen.is_none_or(|seen| seen.get(&key).is_none_or(|it| it.is_ours));
                 if is_new && !self.in_owner_pass && plan.item(&key).is_some_and(|item| item.runs) {
-                    self.add_notice(&key, Reason::RunsAgain, RUNS_AGAIN.to_owned());
+                    let why = "had not finished at the time of the backup, and runs again";
+                    self.add_notice(&key, Reason::RunsAgain, why.to_owned());
                 } else if was_missing && plan.is_in_running_part(&key) && !self.in_owner_pass {
                     let why = "was missing and has been restored".to_owned();
                     self.add_notice(&key, Reason::Restored, why);

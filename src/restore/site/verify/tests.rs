@@ -49,6 +49,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         confirmed: None,
         turns: Default::default(),
         addresses: Default::default(),
+        journal_settled: Default::default(),
         run_hooks: true,
         volumes: Default::default(),
         options: Default::default(),

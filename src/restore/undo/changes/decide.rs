@@ -4,9 +4,8 @@ use serde_json::Value;
 
 use super::cause::Cause;
 use super::facts::{Bodies, Facts, Live, is_deletion};
-use super::reverse::reverse;
-use crate::cluster::objects::managers::is_program;
-use crate::cluster::objects::managers::{created_by_us, is_controlled, last_write};
+use super::reverse::{Repeats, reverse};
+use crate::cluster::objects::managers::{created_by_us, is_controlled, is_program, last_write};
 use crate::cluster::objects::routine::changes::{
     Content, can_overwrite, fingerprint, is_always_routine,
 };
@@ -41,6 +40,7 @@ pub struct Decision<'a> {
     pub causes: Vec<Cause>,
     /// The fields that have got a third value.
     pub kept: Vec<Overwritten>,
+    pub repeats: Repeats<'a>,
     pub hidden: Hidden,
     /// Whether it overwrites an object whose creation is not selected.
     pub is_stand_in: bool,
@@ -76,6 +76,7 @@ pub fn decide<'a>(facts: &Facts<'a>, bodies: Option<&Bodies>) -> Option<Decision
     } else if let Some(reversed) = reverse(facts, bodies?) {
         let content = Some(Content::of(&reversed.object));
         decision.kept = reversed.kept;
+        decision.repeats = reversed.repeats;
         decision.is_stand_in = reversed.is_stand_in;
         decision.wanted = match &facts.live {
             Some(live) if live.has(content) => unchanged(facts),

@@ -22,6 +22,8 @@ pub struct Facts<'a> {
     pub undos: &'a HashSet<String>,
     /// The version that the undo of deletions has chosen. It is among `events`.
     pub deleted: Option<&'a Version>,
+    /// Whether that version has taken over from an older object, so that it is no addition.
+    pub has_predecessor: bool,
     pub live: Option<Live>,
     /// When the journal first paused for this object, if that pause lasted beyond `since`.
     pub busy_since: Option<Time>,
@@ -136,6 +138,6 @@ impl<'a> Facts<'a> {
     }
 
     pub fn existed(&self, version: &Version) -> bool {
-        version.instance.created < Some(self.since)
+        version.instance.created < Some(self.since) || self.has_predecessor
     }
 }

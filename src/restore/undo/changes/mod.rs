@@ -5,6 +5,7 @@ pub mod decide;
 pub mod facts;
 pub mod helm;
 mod kept;
+mod later_work;
 mod needs;
 mod neighbours;
 mod object;
@@ -94,6 +95,7 @@ async fn add_changes<'a>(
         planned: Planned::default(),
         request: scope.request,
         removed_autoscalers: vec![],
+        superseded: selected.superseded.keys().copied().collect(),
         writers,
     };
     let mut keys = Vec::from_iter(keys);

@@ -46,6 +46,8 @@ pub struct Planner<'u, 'a> {
     pub planned: Planned,
     /// The autoscalers that the undo removes, which are planned before their workloads.
     pub removed_autoscalers: Vec<Autoscaler>,
+    /// The names whose deleted version has replaced an earlier one on purpose.
+    pub superseded: BTreeSet<&'a ObjectKey>,
     /// The writers of the selected events.
     pub writers: BTreeSet<&'a Writer>,
 }
@@ -65,7 +67,8 @@ impl<'a> Planner<'_, 'a> {
         if decision.is_none() {
             decision = decide(&facts, self.load(&facts).await?.as_ref());
         }
-        let Some(Decision { wanted, mut causes, kept, hidden, is_stand_in }) = decision else {
+        let Some(Decision { wanted, mut causes, kept, repeats, hidden, is_stand_in }) = decision
+        else {
             self.planned.leave(key, Cause::Busy);
             return Ok(());
         };
@@ -87,7 +90,7 @@ impl<'a> Planner<'_, 'a> {
                 _ => self.planned.leave(key, cause),
             }
         }
-        self.planned.keep_fields(key, kept);
+        self.planned.keep_fields(key, kept, &repeats);
         self.planned.hidden.extend(hidden);
         let period = bad_period(&facts);
         self.planned.follow_up.repaired.extend(period.map(|it| (key.clone(), it)));
@@ -122,10 +125,21 @@ impl<'a> Planner<'_, 'a> {
             gap.concerns(key) && self.request.until_time.is_some_and(|until| gap.to > until)
         };
 
+        // A replacement on purpose is no part of the accident, so the history starts after it.
+        let mut events = in_order(deleted.into_iter().chain(deletions).chain(written));
+        let successor = deleted.filter(|_| self.superseded.contains(key));
+        if let Some(own) = successor {
+            events.retain(|it| {
+                it.position() > own.position()
+                    || it.instance == own.instance && it.origin != Origin::Creation
+            });
+        }
+
         Facts {
             request: self.request,
             since: self.scope.since,
-            events: in_order(deleted.into_iter().chain(deletions).chain(written)),
+            events,
+            has_predecessor: successor.is_some(),
             hidden: &self.recorded.hidden,
             undos: &self.recorded.undos,
             deleted,

@@ -6,17 +6,20 @@ use serde_json::Value;
 
 use super::cause::Cause;
 use super::helm::{Period, Release};
+use super::reverse::Repeats;
 use super::third_value::has_bad_part;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::deploying_tool;
 use crate::cluster::objects::routine::fields::Overwritten;
 use crate::journal::facts::Version;
 use crate::journal::reversals::{Hidden, Reversal};
+use crate::journal::timeline::event::event_hash;
 use crate::kinds::format::listed;
-use crate::kinds::{Reason, RestoreFailure, Time};
+use crate::kinds::{Command, EntryId, Reason, RestoreFailure, Time, UndoFlags};
 use crate::restore::job::{FollowUp, Overwrite, Overwrites, failure};
 use crate::restore::undo::decide::Selected;
 use crate::restore::undo::notices::named;
+use crate::store::Identity;
 
 #[derive(Default)]
 pub struct Planned {
@@ -29,6 +32,8 @@ pub struct Planned {
     kept_fields: BTreeSet<String>,
     /// Those of them that still have a part of the undone value.
     bad_fields: BTreeSet<(ObjectKey, String)>,
+    /// The fields to which a later entry has given the undone value again, by that entry.
+    repeated: BTreeMap<EntryId, BTreeSet<String>>,
     /// The chosen versions that keep some later values.
     pub(super) adjusted: BTreeMap<ObjectKey, Version>,
     /// The missing objects that the chosen versions need.
@@ -60,9 +65,18 @@ impl Planned {
         self.left.entry(cause).or_default().push(key.clone());
     }
 
-    pub(super) fn keep_fields(&mut self, key: &ObjectKey, fields: Vec<Overwritten>) {
+    pub(super) fn keep_fields(
+        &mut self,
+        key: &ObjectKey,
+        fields: Vec<Overwritten>,
+        repeats: &Repeats<'_>,
+    ) {
         for field in fields {
-            if has_bad_part(key, &field) {
+            if let Some(later) = repeats.get(&field.path) {
+                let fields =
+                    self.repeated.entry(EntryId::new(event_hash(later), later.seen)).or_default();
+                fields.insert(format!("{} ({})", key.displayed(), field.path));
+            } else if has_bad_part(key, &field) {
                 self.bad_fields.insert((key.clone(), field.path));
             } else {
                 self.kept_fields.insert(format!("{} ({})", key.displayed(), field.path));
@@ -134,6 +148,22 @@ impl Planned {
             failure(site, None, Reason::ChangesNotUndone, why)
         });
         self.left_for(site, true).chain(bad).chain(self.gap.clone()).collect()
+    }
+
+    /// That write may be intended, or a sync that repeats the accident. Only the user knows.
+    pub fn repetitions(&self, site: &Identity) -> Option<RestoreFailure> {
+        let fields = Vec::from_iter(self.repeated.values().flatten().cloned());
+        let why = format!(
+            "not changed back, because later work has written the same value again: {}. If that was a mistake too, run",
+            listed(&fields, 10)
+        );
+
+        let ids = self.repeated.keys().map(EntryId::to_string).collect();
+        let command =
+            Command::UndoEntries { ids, site_ids: &[&site.id], flags: UndoFlags::default() };
+        (!fields.is_empty()).then(|| {
+            failure(&site.name, None, Reason::ChangesNotUndone, why).with_command(Some(command))
+        })
     }
 
     pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {

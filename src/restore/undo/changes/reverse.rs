@@ -1,37 +1,42 @@
 //! Takes the selected writes out of an object, and keeps all others. Pure.
 //!
-//! A field goes back only while it has the value that a selected write gave it. It goes back to the value
+//! A field goes back only while it has the value that a selected write gave it, and no later work has written it. It goes back to the value
 //! that the write would have found without the events that are undone already, so the order of undos
 //! does not matter.
+
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use super::facts::{Bodies, Facts, is_deletion};
+use super::later_work::LaterWork;
 use crate::cluster::objects::managers::{created_by_us, entries, has_written_since};
 use crate::cluster::objects::routine::changes::Content;
-use crate::cluster::objects::routine::fields::{self, ChangedField, Overwritten};
+use crate::cluster::objects::routine::fields::{self, Overwritten};
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::restore::action::decide::is_wrong_stand_in;
 
-pub struct Reversed {
+pub struct Reversed<'a> {
     pub object: Value,
     /// The fields that have got a third value.
     pub kept: Vec<Overwritten>,
+    /// The later writes that have given a field the undone value again, by its path.
+    pub repeats: Repeats<'a>,
     pub is_stand_in: bool,
 }
+
+pub type Repeats<'a> = BTreeMap<String, &'a Version>;
 
 /// A change, or a deletion together with the creation of its stand-in.
 struct Write<'a> {
     event: &'a Version,
     before: Value,
     after: Value,
-    /// What earlier undos have made of `after`, if it has repeated one of their bad values.
-    corrected: Option<Value>,
     needs_consent: bool,
 }
 
 /// Returns nothing if the journal lacks the result of a change.
-pub fn reverse(facts: &Facts<'_>, bodies: &Bodies) -> Option<Reversed> {
+pub fn reverse<'a>(facts: &Facts<'a>, bodies: &Bodies) -> Option<Reversed<'a>> {
     // A controller's replacement has no work that is worth keeping.
     let is_last = |it: &&Version| {
         is_deletion(it)
@@ -54,7 +59,12 @@ pub fn reverse(facts: &Facts<'_>, bodies: &Bodies) -> Option<Reversed> {
         writes.extend(write.map(|it| without_undone(facts, it, &writes)));
     }
 
-    let mut result = Reversed { object: current.clone(), kept: vec![], is_stand_in: false };
+    let mut result = Reversed {
+        object: current.clone(),
+        kept: vec![],
+        repeats: Repeats::new(),
+        is_stand_in: false,
+    };
     for write in writes.iter().rev() {
         // The undo of a write has not reached an object that was deleted by then.
         let is_pending =
@@ -65,14 +75,13 @@ pub fn reverse(facts: &Facts<'_>, bodies: &Bodies) -> Option<Reversed> {
 
         let previous = write.needs_consent.then(|| Content::of(&result.object));
         let object = &mut result.object;
-        if let Some(corrected) = &write.corrected
-            && !fields::changed(&write.after, corrected)
-                .iter()
-                .any(|it| is_later_work(facts, write.event, it))
-        {
-            fields::revert(&write.before, corrected, object);
+        let later = LaterWork::of(facts, write.event, &facts.events[..end]);
+        for kept in fields::revert_except(&write.before, &write.after, object, &later.fixed()) {
+            let [_, bad, now] = &kept.values;
+            let writer = later.writer_of(&kept.path).filter(|_| bad == now);
+            result.repeats.extend(writer.map(|it| (kept.path.clone(), it)));
+            result.kept.push(kept);
         }
-        result.kept.extend(fields::revert(&write.before, &write.after, object));
         object["metadata"]["managedFields"] = managers(&write.before, &write.after, object);
         result.is_stand_in |= previous.is_some_and(|it| it != Content::of(object));
     }
@@ -100,7 +109,7 @@ fn change<'a>(facts: &Facts<'a>, bodies: &Bodies, at: usize, current: &Value) ->
         Some(after) => after,
         None => next.filter(|_| !facts.has_later_gap && !event.starts_pause)?.clone(),
     };
-    Some(Write { event, before: before.clone(), after, corrected: None, needs_consent: false })
+    Some(Write { event, before: before.clone(), after, needs_consent: false })
 }
 
 /// Returns nothing unless somebody else has created an object in the place of the deleted one.
@@ -138,7 +147,7 @@ fn replacement<'a>(
         event,
         before: before.clone(),
         after: after.clone(),
-        corrected: None,
+
         needs_consent,
     })
 }
@@ -147,41 +156,19 @@ fn replacement<'a>(
 /// of a Restore is only its own list of writes.
 fn without_undone<'a>(facts: &Facts<'_>, write: Write<'a>, earlier: &[Write<'_>]) -> Write<'a> {
     let mut before = write.before.clone();
-    let mut after = write.after.clone();
+    let until = facts.events.partition_point(|it| it.position() < write.event.position());
 
     let undone = earlier.iter().rev().filter(|it| facts.was_reversed(it.event, write.event));
     for it in undone.filter(|_| !write.event.is_by_reprieve()) {
-        for version in [&mut before, &mut after] {
-            for result in it.corrected.iter().chain([&it.after]) {
-                fields::revert_under([&it.before, result], [&write.before, &write.after], version);
-            }
-        }
+        let fixed = LaterWork::of(facts, it.event, &facts.events[..until]).fixed();
+        fields::revert_under(
+            [&it.before, &it.after],
+            [&write.before, &write.after],
+            &mut before,
+            &fixed,
+        );
     }
-    Write { before, corrected: (after != write.after).then_some(after), ..write }
-}
-
-/// Whether a field has its corrected value from somebody's own write after `event`, and not from an undo.
-fn is_later_work(facts: &Facts<'_>, event: &Version, corrected: &ChangedField) -> bool {
-    let is_undo =
-        |it: &Version| it.details.writer.restore().is_some_and(|it| facts.undos.contains(it));
-    let later = facts.events.iter().filter(|it| it.position() > event.position());
-
-    let mut in_force: Vec<(&Version, &ChangedField)> = vec![];
-    let mut taken_back: Vec<(&Version, &ChangedField)> = vec![];
-    for event in later.filter(|it| !facts.was_reversed(it, it)) {
-        let Some(field) = event.details.fields.iter().find(|it| it.path == corrected.path) else {
-            continue;
-        };
-        if !event.is_by_reprieve() {
-            in_force.push((event, field));
-        } else if let Some(undone) = in_force.pop_if(|it| it.1.before == field.after) {
-            taken_back.push(undone);
-        } else {
-            let redone = taken_back.pop_if(|it| it.1.after == field.after && !is_undo(event));
-            in_force.push(redone.unwrap_or((event, field)));
-        }
-    }
-    in_force.iter().rfind(|it| it.1.after == corrected.after).is_some_and(|it| !is_undo(it.0))
+    Write { before, ..write }
 }
 
 /// Those that have written again keep their fields, and the others get back what they had before.

@@ -53,6 +53,10 @@ impl Workload {
         has_claims.then_some(workload)
     }
 
+    pub fn has_data(&self) -> bool {
+        !self.claim_templates.is_empty() || self.uses.iter().any(ObjectKey::is_pvc)
+    }
+
     pub fn has_claim(&self, claim: &ObjectKey) -> bool {
         let is_from = |template: &String| is_created_by(&claim.name, template, &self.key.name);
         claim.is_pvc()

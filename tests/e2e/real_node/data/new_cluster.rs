@@ -73,18 +73,15 @@ async fn each_site_gets_its_newest_complete_backup_up_to_the_time() {
         new.restorer.expect_line("backup ls site-no-pack", 0, &["no-pack-1", "files are missing"]);
     assert_eq!(list.matches("(DAMAGED)").count(), 1, "{list}");
 
-    let named = [
-        "no-archive-2",
-        "no-pack-2",
-        "ConfigMap/whole/settings",
-        "deleted after the backup, and grants ClusterRole admin again to User mallory",
-    ];
+    let named =
+        ["no-archive-2", "no-pack-2", "ConfigMap/whole/settings", "was revoked after the backup"];
     eprintln!(
         "{}",
         new.restorer.expect_line(&format!("restore all --at {at} --dry-run"), 0, &named)
     );
     new.restorer.expect_line(&format!("restore all --at {at}"), 0, &named);
     assert_eq!(sites.map(|site| in_files(&new, site, "cat /files/text")), ["1", "1", "2"]);
+    assert!(!new.admin.kubectl("auth can-i get secrets -n whole --as=mallory").ok);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,7 +37,7 @@ struct Row {
     after: Vec<String>,
     #[serde(default)]
     same: Vec<String>,
-    /// Objects that must not be restored, because their controller creates them.
+    /// Objects that must not be restored, such as those that their controller creates.
     #[serde(default)]
     gone: Vec<String>,
     #[serde(default)]

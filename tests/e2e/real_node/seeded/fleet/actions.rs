@@ -286,9 +286,8 @@ impl<'a> Sequence<'a> {
     }
 
     fn back_up(&mut self) {
-        let report = self.site.back_up();
+        let (time, report) = self.site.back_up();
         self.take_advice(&report);
-        let time = chrono::Utc::now().format("%FT%TZ").to_string();
         self.oracle.backed_up(Point {
             time,
             content: self.content(),

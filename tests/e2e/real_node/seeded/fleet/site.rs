@@ -172,10 +172,14 @@ impl<'a> Site<'a> {
     }
 
     /// Takes a backup, and returns its report of a loss.
-    pub fn back_up(&self) -> String {
+    pub fn back_up(&self) -> (String, String) {
         let backup = self.stage.back_up(&self.name, &self.new_name());
         assert!(condition(&backup, "DataStored").starts_with("True"), "{backup}");
-        condition(&backup, "LossDetected")
+        let listed = self.stage.restorer.output(&["backup", "ls", &self.name, "--store", "-ojson"]);
+        let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("a list");
+        let own =
+            elements(&listed["backups"]).iter().find(|it| it["name"] == backup["metadata"]["name"]);
+        (text(&own.expect("its entry")["time"]).to_owned(), condition(&backup, "LossDetected"))
     }
 
     /// Runs the automatic checks, and waits for the backups that Reprieve has started by itself.
@@ -214,7 +218,12 @@ impl<'a> Site<'a> {
 }
 
 fn run_plugin(stage: &Stage, site: &str, line: &str) -> Answer {
-    let output = stage.restorer.output(&line.split_whitespace().collect::<Vec<_>>());
+    let run = |line: &str| stage.restorer.output(&Vec::from_iter(line.split_whitespace()));
+    // A tenant without a symptom needs the digest of a dry run.
+    let plan = line.starts_with("undo ").then(|| run(&line.replace("--yes", "--dry-run")).stdout);
+    let plan = String::from_utf8(plan.unwrap_or_default()).expect("text");
+    let digest = plan.split_once("--confirm ").and_then(|it| it.1.split_whitespace().next());
+    let output = run(&digest.map_or(line.to_owned(), |it| format!("{line} --confirm={it}")));
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     eprintln!("         {site}: {line}: {}", output.status);
     Answer { is_success: output.status.success(), text: format!("{site}: {line}\n{text}") }

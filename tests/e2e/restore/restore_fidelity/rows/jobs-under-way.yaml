@@ -1,10 +1,8 @@
-# One Job has a manual selector and waits for a node. Another controller manages the other Job.
+# One Job has a manual selector and waits for a node. Another controller manages the other Job. Neither runs again.
 row: running Jobs
 wait: ["jsonpath={.status.active}=1 job/import"]
-same:
-- "job/import {.spec.manualSelector} {.spec.selector.matchLabels} {.status.active}"
-- "job/queued {.spec.managedBy} {.spec.suspend} {.spec.backoffLimit}"
-- "pods -l work=import {range .items[*]}{.status.phase} {end}"
+gone: [job/import, job/queued]
+notices: [JobLeftOut]
 ---
 apiVersion: batch/v1
 kind: Job

@@ -1,0 +1,85 @@
+//! Tells an object that was replaced on purpose from one that an accident has taken, among the deletions of one name. Pure.
+
+use std::collections::HashSet;
+
+use crate::cluster::objects::disks::members::without_ordinal;
+use crate::cluster::objects::hold_record::can_be_marked;
+use crate::journal::facts::{Origin, Version};
+use crate::journal::timeline::event::REPLACEMENT_SECONDS;
+
+/// Deletions that are this close come from one script.
+const SCRIPT_SECONDS: i64 = 10;
+/// A new member that has run this long beside an old one may have copied its data.
+const COPY_SECONDS: i64 = 60;
+
+/// `own` are the selected deletions of one name, oldest first and one for each object. `all` has those of every name.
+/// Returns the objects that a later one has superseded.
+pub fn superseded<'a>(own: &[&'a Version], all: &[Version]) -> HashSet<&'a str> {
+    let replaced = own.windows(2).take_while(|it| is_meant(it[0], it[1], all));
+    replaced.map(|it| it[0].instance.uid.as_str()).collect()
+}
+
+fn is_meant(earlier: &Version, later: &Version, all: &[Version]) -> bool {
+    if later.key.is_pvc() {
+        let is_chosen = later.is_by_hand && !was_lost_with_workload(earlier, later, all);
+        return later.volume.is_some()
+            && later.volume != earlier.volume
+            && (is_chosen || was_rebuilt(earlier, later, all));
+    }
+    // The successor of a database that went with its PVCs has started empty.
+    let owns = |it: &Version| it.owners.iter().any(|owner| owner.uid == earlier.instance.uid);
+    if can_be_marked(&earlier.key.group)
+        && all.iter().any(|it| it.key.is_pvc() && it.origin == Origin::Deletion && owns(it))
+    {
+        return false;
+    }
+    // Somebody has edited it after a recovery.
+    if later.is_restored {
+        return later.is_by_hand;
+    }
+
+    // A tool that comes later fills a gap, often with a newly generated password.
+    let is_prompt = later.instance.created <= Some(earlier.seen.plus_seconds(REPLACEMENT_SECONDS));
+    (later.is_by_hand || is_prompt)
+        && !later.is_controlled
+        && !was_lost_with_workload(earlier, later, all)
+}
+
+/// Whether another member has run beside a new PVC, and so has passed its data on. Their last volumes then fit each other.
+fn was_rebuilt(earlier: &Version, later: &Version, all: &[Version]) -> bool {
+    let name = later.key.claim_name();
+    let is_peer = |it: &&Version| {
+        it.key.is_pvc()
+            && it.key != later.key
+            && it.origin == Origin::Deletion
+            && without_ordinal(&it.key.claim_name()) == without_ordinal(&name)
+    };
+
+    // A script that deletes the members one by one leaves them no time for that.
+    let copied = later.instance.created.map(|it| it.plus_seconds(COPY_SECONDS));
+    all.iter().filter(is_peer).any(|peer| {
+        let [to_earlier, to_later] =
+            [earlier, later].map(|own| peer.seen.seconds_since(own.seen).abs());
+        peer.instance.created.is_some_and(|it| it < earlier.seen)
+            && (Some(peer.seen) > copied || to_later < to_earlier)
+    })
+}
+
+/// Whether the earlier object went together with a workload or with data, unlike in a rotation.
+fn was_lost_with_workload(earlier: &Version, later: &Version, all: &[Version]) -> bool {
+    let is_lost_data = |claim: &Version| {
+        let mut successors = all.iter().filter(|it| it.key == claim.key && it.seen > claim.seen);
+        claim.key.is_pvc() && !earlier.key.is_pvc() && !successors.any(|it| it.is_by_hand)
+    };
+    let is_loss = |it: &&Version| {
+        let runs =
+            it.key.group == "apps" || can_be_marked(&it.key.group) || it.key.is("", "Namespace");
+        it.origin == Origin::Deletion && it.key != earlier.key && (runs || is_lost_data(it))
+    };
+
+    all.iter().filter(is_loss).any(|it| {
+        let [to_earlier, to_later] =
+            [earlier, later].map(|own| it.seen.seconds_since(own.seen).abs());
+        to_earlier <= SCRIPT_SECONDS && to_earlier < to_later
+    })
+}
