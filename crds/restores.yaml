@@ -1403,6 +1403,7 @@ spec:
                             - Store
                             - Reserved
                             - UserSnapshot
+                            - Primary
                             - Empty
                             type: string
                           type: array
@@ -1612,6 +1613,9 @@ spec:
                               format: int64
                               nullable: true
                               type: integer
+                            inUse:
+                              description: True if the snapshot or the copy was taken while a Pod could write.
+                              type: boolean
                             lostFiles:
                               description: |-
                                 The number of files and directories that are left out, because they are damaged in the backup
@@ -1627,7 +1631,7 @@ spec:
                             source:
                               description: |-
                                 Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
-                                `UserSnapshot` or `Empty`.
+                                `UserSnapshot`, `Primary` or `Empty`.
                               enum:
                               - Existing
                               - Volume
@@ -1636,6 +1640,7 @@ spec:
                               - Store
                               - Reserved
                               - UserSnapshot
+                              - Primary
                               - Empty
                               type: string
                             time:
@@ -2319,6 +2324,9 @@ spec:
                       format: int64
                       nullable: true
                       type: integer
+                    inUse:
+                      description: True if the snapshot or the copy was taken while a Pod could write.
+                      type: boolean
                     lostFiles:
                       description: |-
                         The number of files and directories that are left out, because they are damaged in the backup
@@ -2334,7 +2342,7 @@ spec:
                     source:
                       description: |-
                         Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
-                        `UserSnapshot` or `Empty`.
+                        `UserSnapshot`, `Primary` or `Empty`.
                       enum:
                       - Existing
                       - Volume
@@ -2343,6 +2351,7 @@ spec:
                       - Store
                       - Reserved
                       - UserSnapshot
+                      - Primary
                       - Empty
                       type: string
                     time:

@@ -924,8 +924,8 @@ reasons! {
         "Restore the data of the backup with `--from=snapshot` or `--from=store`. If you know that \
          the primary has not changed since the backup, add `--accept-data-loss`. See docs/databases.md."
     ),
-    /// The replicas of a database have data from another moment than their primary.
-    ReplicasMayDiverge: Some("Rebuild each replica with the command in the message."),
+    /// The members of a database have data from different moments.
+ReplicasMayDiverge: Some("Rebuild one replica at a time with the printed commands. See docs/databases.md."),
     /// Pods still hold the value of a reverted Secret or ConfigMap, or the token of a deleted ServiceAccount.
     RestartNeeded: Some("Run the command of the entry. A recovery restarts only what has a rolling restart."),
     /// A workload was restarted, so that its Pods read the restored objects.

@@ -16,11 +16,10 @@ use super::view::reader::Reader;
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm, is_interactive};
 use crate::cli::times;
-use crate::kinds::ClaimSource;
 use crate::kinds::format::quoted;
 use crate::kinds::{
-    Backup, Consistency, Restore, RestoreStatus, RollbackStage, RollbackStatus, RollbackVolume,
-    TargetKind, Time, names,
+    Backup, ClaimSource, Consistency, Restore, RestoreStatus, RollbackStage, RollbackStatus,
+    RollbackVolume, TargetKind, Time, names,
 };
 
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -250,6 +249,9 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
             (Some(volume), _) => format!("volume {volume}{taken}"),
             (None, Some(ClaimSource::Store)) => {
                 format!("copy of backup {}{taken}{state}", plan.backup)
+            }
+            (None, Some(ClaimSource::Primary)) => {
+                "an empty volume, filled by its primary".to_owned()
             }
             (None, Some(ClaimSource::Empty)) => "an empty volume".to_owned(),
             (None, _) => format!("snapshot of backup {}{taken}{state}", plan.backup),

@@ -22,6 +22,7 @@ mod gate;
 pub mod health;
 mod history;
 mod job;
+mod members;
 mod memory_budget;
 pub(crate) mod metrics;
 mod new_claim;

@@ -109,6 +109,20 @@ pub fn printed_commands(message: &str) -> Vec<String> {
     .collect()
 }
 
+/// Returns the printed commands that rebuild a member, without `kubectl`, in their order and each once.
+pub fn printed_rebuilds(output: &str) -> Vec<String> {
+    let mut all: Vec<String> = vec![];
+    for rest in output.split("kubectl delete ").skip(1) {
+        let command =
+            format!("delete {}", rest.split(['`', '\n', '"']).next().unwrap_or_default().trim());
+        if !all.contains(&command) {
+            all.push(command);
+        }
+    }
+    assert!(!all.is_empty(), "expected a rebuild in: {output}");
+    all
+}
+
 /// A running `watch` command and the file that receives its output.
 pub struct Watch(Child, PathBuf);
 

@@ -82,7 +82,10 @@ impl Cluster {
             }
             let chosen = choose(&facts).map_err(|stop| format!("{stop:?}"))?;
             let binding = match &chosen.source {
-                Source::Existing | Source::Empty | Source::ArchivedSnapshot => Ok(Binding::Empty),
+                Source::Existing
+                | Source::Primary(_)
+                | Source::Empty
+                | Source::ArchivedSnapshot => Ok(Binding::Empty),
                 Source::Original => {
                     Ok(Binding::Released(facts.wanted.volume.clone().expect("a volume")))
                 }

@@ -6759,6 +6759,7 @@ spec:
                             - Store
                             - Reserved
                             - UserSnapshot
+                            - Primary
                             - Empty
                             type: string
                           type: array
@@ -6968,6 +6969,9 @@ spec:
                               format: int64
                               nullable: true
                               type: integer
+                            inUse:
+                              description: True if the snapshot or the copy was taken while a Pod could write.
+                              type: boolean
                             lostFiles:
                               description: |-
                                 The number of files and directories that are left out, because they are damaged in the backup
@@ -6983,7 +6987,7 @@ spec:
                             source:
                               description: |-
                                 Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
-                                `UserSnapshot` or `Empty`.
+                                `UserSnapshot`, `Primary` or `Empty`.
                               enum:
                               - Existing
                               - Volume
@@ -6992,6 +6996,7 @@ spec:
                               - Store
                               - Reserved
                               - UserSnapshot
+                              - Primary
                               - Empty
                               type: string
                             time:
@@ -7675,6 +7680,9 @@ spec:
                       format: int64
                       nullable: true
                       type: integer
+                    inUse:
+                      description: True if the snapshot or the copy was taken while a Pod could write.
+                      type: boolean
                     lostFiles:
                       description: |-
                         The number of files and directories that are left out, because they are damaged in the backup
@@ -7690,7 +7698,7 @@ spec:
                     source:
                       description: |-
                         Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
-                        `UserSnapshot` or `Empty`.
+                        `UserSnapshot`, `Primary` or `Empty`.
                       enum:
                       - Existing
                       - Volume
@@ -7699,6 +7707,7 @@ spec:
                       - Store
                       - Reserved
                       - UserSnapshot
+                      - Primary
                       - Empty
                       type: string
                     time:

@@ -105,7 +105,13 @@ pub async fn compare(
     tally: &Tally,
     volume_uids: BTreeMap<String, String>,
 ) -> Result<(Summary, Option<HeldBackup>), StoreError> {
-    let summary = Summary { volume_uids, ..tally.summary() };
+    let mut summary = Summary { volume_uids, ..tally.summary() };
+    let log = |error: &_| tracing::warn!(%error, "cannot read which PVCs are replicas");
+    if summary.volumes.len() > 1 {
+        let all = Box::pin(described(ctx, job, summary.volumes.keys().collect())).await;
+        summary.primaries =
+            all.inspect_err(log).iter().flatten().flat_map(Described::primaries).collect();
+    }
     if entry.safety == Some(Safety::Volumes) {
         return Ok((summary, None));
     }
@@ -129,8 +135,8 @@ pub async fn compare(
         let deleted =
             readable(deleted(ctx, store, job, &last, ObjectKey::is_pvc).await)?.unwrap_or_default();
         departures = Departures::of(&departed, &deleted, &tally.survivors(&before, &summary));
-        let described = Box::pin(described(ctx, job, &departed)).await;
-        let log = |error: &_| tracing::warn!(%error, "cannot read which PVCs are replicas");
+        let described =
+            Box::pin(described(ctx, job, departed.iter().map(|it| it.0).collect())).await;
         departures.add_replicas(&described.inspect_err(log).unwrap_or_default(), &before, &summary);
     }
     for claim in &departures.routine {
@@ -201,13 +207,13 @@ fn policy_of(job: &Job) -> &str {
 async fn described(
     ctx: &Context,
     job: &Job,
-    departed: &[(&String, &String)],
+    claims: Vec<&String>,
 ) -> crate::cluster::Result<Vec<Described>> {
     let entries = declarations(ctx, policy_of(job)).await?;
     if !entries.iter().any(|it| it.replicated) {
         return Ok(vec![]);
     }
-    let namespaces = departed.iter().map(|(claim, _)| split_claim(claim).0.to_owned()).collect();
+    let namespaces = claims.iter().map(|claim| split_claim(claim).0.to_owned()).collect();
     list_described(ctx, &entries, &namespaces).await
 }
 

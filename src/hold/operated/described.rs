@@ -62,6 +62,31 @@ impl Described {
         others.chain((!own.is_empty()).then(|| (key.clone(), own))).collect()
     }
 
+    /// Returns each PVC of a replica with that of its primary, if the primary can start while the replica is empty.
+    pub fn primaries(&self) -> Vec<(String, String)> {
+        let Operated { key, live, dependents, .. } = &self.object;
+        let pods = || dependents.iter().filter(|it| it.kind == "Pod");
+        let labelled = Vec::from_iter(pods().filter(|it| it.is_primary));
+        let [primary] = labelled[..] else { return vec![] };
+
+        let is_ordered = live["spec"]["podManagementPolicy"] == "OrderedReady"
+            || dependents.iter().any(|it| it.is_ordered);
+        let is_first = pods().all(|it| it.version.name >= primary.version.name);
+        if is_ordered && !is_first || !primary.is_ready_server() {
+            return vec![];
+        }
+
+        let qualified =
+            |name: &String| format!("{}/{name}", key.namespace.as_deref().unwrap_or_default());
+        let own = Vec::from_iter(primary.mounts.iter().map(qualified));
+        let claims = pods().flat_map(|it| &it.mounts).map(qualified).filter(|it| !own.contains(it));
+        let with_primary = |claim: String| {
+            let source = self.serving_peers(&claim).into_iter().find(|it| own.contains(it))?;
+            Some((claim, source))
+        };
+        claims.filter_map(with_primary).collect()
+    }
+
     /// Returns the other replicas of a PVC on which a Pod is ready. All are named `namespace/name`.
     pub fn serving_peers(&self, claim: &str) -> Vec<String> {
         if self.declared.as_ref().is_none_or(|it| !it.replicated) {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::cluster::ObjectVersion;
+use crate::cluster::objects::disks::members::is_labelled_primary;
 use crate::cluster::objects::disks::users::mounted_by;
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by, split_claim};
 use crate::cluster::objects::holder::Holder;
@@ -37,6 +38,9 @@ pub struct Dependent {
     claim_templates: Vec<String>,
     /// Whether it is a Pod that runs for ever.
     is_server: bool,
+    pub is_primary: bool,
+    /// Whether it is a StatefulSet that starts each Pod only once the one before is ready.
+    pub is_ordered: bool,
     waiting_for: Option<String>,
 }
 
@@ -53,6 +57,8 @@ impl Dependent {
             is_deleting: !live["metadata"]["deletionTimestamp"].is_null(),
             mounts: mounted_by(live).map(str::to_owned).collect(),
             claim_templates: claim_templates(live),
+            is_primary: is_labelled_primary(live),
+            is_ordered: live["spec"]["podManagementPolicy"] == "OrderedReady",
             is_server: kind == "Pod" && live["spec"]["restartPolicy"] == "Always",
             waiting_for: readiness(live).waiting_for().map(str::to_owned),
         }

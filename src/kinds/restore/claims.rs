@@ -39,7 +39,7 @@ pub struct ClaimResult {
     /// The PVC, as `namespace/name`.
     pub claim: String,
     /// Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
-    /// `UserSnapshot` or `Empty`.
+    /// `UserSnapshot`, `Primary` or `Empty`.
     pub source: ClaimSource,
     /// The time that the data is from. Unset if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,6 +47,9 @@ pub struct ClaimResult {
     /// True if the volume may have been written after the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub newer: bool,
+    /// True if the snapshot or the copy was taken while a Pod could write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_use: bool,
     /// True if the volume was attached again and nothing has mounted it, so its disk may not exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unconfirmed: bool,
@@ -87,12 +90,18 @@ pub enum ClaimSource {
     Reserved,
     /// A snapshot that a user took.
     UserSnapshot,
+    /// The PVC of a replica starts empty, and its database copies the data from the primary.
+    Primary,
     /// The PVC has no data.
     #[default]
     Empty,
 }
 
 impl ClaimSource {
+    pub fn starts_empty(self) -> bool {
+        matches!(self, Self::Primary | Self::Empty)
+    }
+
     /// Whether the data is a copy or a snapshot, which lacks what was written later.
     pub fn is_saved(self) -> bool {
         matches!(self, Self::Snapshot | Self::Store | Self::UserSnapshot)

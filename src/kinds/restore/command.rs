@@ -70,6 +70,12 @@ pub(crate) enum Command<'a> {
     Pods {
         namespace: &'a str,
     },
+    /// Makes a member of a database copy the data of the others.
+    Rebuild {
+        namespace: &'a str,
+        pod: &'a str,
+        claims: Vec<String>,
+    },
     HelmRollback {
         release: &'a str,
         revision: u64,
@@ -123,6 +129,9 @@ impl fmt::Display for Command<'_> {
             Self::Explain { restore } => format!("{PLUGIN} explain restore/{restore}"),
             Self::Timeline { id } => of_site("timeline", id, None),
             Self::Pods { namespace } => format!("kubectl describe pods -n {namespace}"),
+            Self::Rebuild { namespace, pod, claims } => {
+                format!("kubectl delete -n {namespace} pvc/{} pod/{pod}", claims.join(" pvc/"))
+            }
             Self::HelmRollback { release, revision, namespace } => {
                 format!("helm rollback {} {revision} -n {namespace}", shell_word(release))
             }

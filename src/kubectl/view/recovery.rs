@@ -22,7 +22,7 @@ pub fn files(
     reader: &Reader,
 ) -> Option<String> {
     let describe = |source: &ClaimSource| match source {
-        ClaimSource::Existing => None,
+        ClaimSource::Existing | ClaimSource::Primary => None,
         ClaimSource::Empty => Some("an EMPTY volume".to_owned()),
         _ if source.is_saved() => {
             Some(format!("files from {}", time.map_or("a backup".to_owned(), |it| reader.time(it))))

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use super::facts::{Effect, Facts, OTHERS_INFIX, Staged, awaits_fill_in_place, original};
-use super::outcome::{left_alone, notices, outcome};
+use super::outcome::{has_loose_members, left_alone, notices, outcome};
 use super::plan::{check_site, check_volume, plan};
 use super::proposal::{self, is_untouched};
 use super::replace::{self, Step};
@@ -45,6 +45,8 @@ pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
 const BIND_SECONDS: i64 = 30;
 /// How long a rollback waits if all workloads are ready, and a Service has no endpoint.
 const SERVICE_SECONDS: i64 = 600;
+/// How long it waits for members that will need a rebuild anyway.
+const MEMBER_SECONDS: i64 = 120;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A confirmation triggers a reconcile. This interval only keeps the plan current.
 const PLAN_INTERVAL: Duration = Duration::from_secs(30);
@@ -65,8 +67,8 @@ impl Decision {
         self
     }
 
-    /// Takes the success back, because the tenant does not serve with the volumes that it has got.
-    pub fn fail(&mut self, failures: Vec<RestoreFailure>, now: Time) {
+    /// Takes the success back, because of what the tenant does with the volumes that it has got.
+    pub fn fail(&mut self, reason: Reason, failures: Vec<RestoreFailure>, now: Time) {
         let status = &mut self.status;
         let done = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
         let message = format!(
@@ -75,17 +77,10 @@ impl Decision {
         );
 
         let generation = status.observed_generation;
-        set_final_conditions(
-            &mut status.conditions,
-            false,
-            Reason::TenantDown,
-            &message,
-            generation,
-            now,
-        );
+        set_final_conditions(&mut status.conditions, false, reason, &message, generation, now);
         status.sites = Some(SiteCounts { total: 1, failed: 1, ..SiteCounts::default() });
         status.failures = failures;
-        self.event = Some(EventRecord::warning(Reason::TenantDown, message));
+        self.event = Some(EventRecord::warning(reason, message));
     }
 }
 
@@ -642,6 +637,7 @@ impl Decider<'_> {
         // A workload may take long to recover its data, but a Service follows its Pods soon.
         let awaits_service = facts.problems.first().is_some_and(|it| it.key.is("", "Service"));
         let gives_up = stop_cause.is_some()
+            || has_loose_members(plan) && self.now.seconds_since(plan.stage_time) >= MEMBER_SECONDS
             || awaits_service && self.is_stuck_on(RollbackWait::Service, SERVICE_SECONDS);
         match (verdict(&outcome(facts, plan)), gives_up) {
             (Verdict::Failed(problems), _) => {

@@ -130,7 +130,7 @@ pub fn awaits_fill_in_place(planned: &RollbackVolume) -> bool {
 
 /// Whether the PVC gets an empty volume, because its disk is lost.
 pub fn starts_empty(planned: &RollbackVolume) -> bool {
-    planned.data.as_ref().is_some_and(|it| it.source == crate::kinds::ClaimSource::Empty)
+    planned.data.as_ref().is_some_and(|it| it.source.starts_empty())
 }
 
 /// Returns the PVC as it was before the rollback.

@@ -35,10 +35,10 @@ use kube::{Api, ResourceExt};
 
 use super::ending::Ending;
 use super::site::context::RestoreContext;
-use super::source;
 use super::tenants::Verdicts;
+use super::{members, source};
 use crate::cluster::{Result, set_finalizer, write_status};
-use crate::kinds::{ConditionType, Conditions, Restore, names};
+use crate::kinds::{ConditionType, Conditions, Reason, Restore, names};
 
 pub use self::plan::check_finalizers;
 pub use preview::preview;
@@ -96,8 +96,23 @@ pub async fn reconcile(
         let has_succeeded = decision.status.conditions.is_true(ConditionType::Succeeded);
         match verdicts.ending(&plan.site, &decision.status.failures) {
             Ending::Waiting(_) if has_succeeded => return Ok(Action::requeue(ERROR_RETRY)),
-            Ending::Failed(failures) if has_succeeded => decision.fail(failures, ctx.now()),
+            Ending::Failed(failures) if has_succeeded => {
+                decision.fail(Reason::TenantDown, failures, ctx.now())
+            }
             _ => {}
+        }
+
+        // A restore judges the members after all of its steps.
+        let is_judged = plan.revert_cause.is_none() && !facts.is_part_of_undo();
+        let site = facts.site.as_ref().filter(|_| is_judged && decision.status.volumes.len() > 1);
+        if let Some((site, start)) = site.zip(decision.status.start_time) {
+            let mut failures =
+                Box::pin(members::to_rebuild(ctx, site, start, members::Recovery::Rollback))
+                    .await?;
+            if !failures.is_empty() {
+                failures.append(&mut decision.status.failures);
+                decision.fail(Reason::ReplicasMayDiverge, failures, ctx.now());
+            }
         }
     }
     write_status(&api, &facts.restore, facts.restore.status.as_ref(), &decision.status, false)

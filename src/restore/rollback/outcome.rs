@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::facts::{Facts, Source};
 use super::plan::Refusals;
-use super::units;
+use crate::cluster::objects::disks::members::without_ordinal;
+
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
@@ -50,12 +51,12 @@ fn others(facts: &Facts, plan: &RollbackStatus) -> Vec<Claim> {
     .collect()
 }
 
-/// Returns a notice for each refused PVC, for state that stays, and for each database whose replicas must be rebuilt.
+/// Returns a notice for each refused PVC, and for state that stays.
 pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<RestoreFailure> {
     let refused = refusals
         .into_iter()
         .map(|(claim, why)| of_claim(&plan.site, &claim, Reason::RollbackRefused, why));
-    let advice = units::of(facts, &plan.volumes).into_iter().filter_map(|unit| unit.advice());
+
     let state = facts.state.left.iter().take(MAX_NOTICES).map(|(key, cause)| {
         let why = format!(
             "the state in {key} does not go back, and may not fit the volumes, because {cause}"
@@ -81,7 +82,6 @@ pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<
         .chain(apart.into_iter().map(|why| failure(&plan.site, None, Reason::SavedSeparately, why)))
         .chain(rolling)
         .chain(state)
-        .chain(advice.map(|why| failure(&plan.site, None, Reason::ReplicasMayDiverge, why)))
         .collect()
 }
 
@@ -119,6 +119,13 @@ pub fn left_alone(facts: &Facts, source: &Source, plan: &RollbackStatus) -> Vec<
         .take(MAX_NOTICES)
         .map(notice)
         .collect()
+}
+
+/// Whether two members get data that was saved while they ran. One that is ahead may never start.
+pub fn has_loose_members(plan: &RollbackStatus) -> bool {
+    let mut in_use = plan.volumes.iter().filter(|it| it.data.iter().any(|it| it.in_use));
+    let mut seen = BTreeSet::new();
+    in_use.any(|it| !seen.insert(without_ordinal(&it.claim)))
 }
 
 /// A rollback of all PVCs also answers for the Services that have failed since its backup.

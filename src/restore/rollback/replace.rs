@@ -14,10 +14,10 @@ use crate::cluster::objects::hold_record::merge;
 use crate::cluster::objects::third_party::Member;
 use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
-use crate::hold::volumes::with_claim;
-use crate::hold::volumes::{edit_for, held};
-use crate::kinds::{ClaimResult, ClaimSource};
-use crate::kinds::{RollbackStage, RollbackStatus, RollbackVolume, names};
+use crate::hold::volumes::{edit_for, held, with_claim};
+use crate::kinds::{
+    ClaimResult, ClaimSource, RollbackStage, RollbackStatus, RollbackVolume, names,
+};
 use crate::restore::archive::transform::with_later_writers;
 use crate::restore::objects::diff::lacks_managed_fields;
 use crate::restore::volume::claim::without_source;
@@ -144,7 +144,7 @@ pub fn has_reached(live: &Value, goal: &Value) -> bool {
             true => spec["volumeName"] == wanted["volumeName"],
             false
                 if let Some((by, result)) = ClaimResult::recorded_on(goal)
-                    && result.source == ClaimSource::Empty =>
+                    && result.source.starts_empty() =>
             {
                 ClaimResult::recorded_on(live).is_some_and(|(of, _)| of == by)
             }

@@ -9,7 +9,7 @@ use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::{Controller, Member, rebuild_advice, rules_of};
+use crate::cluster::objects::third_party::{Controller, Member, rules_of};
 use crate::hold::operated::Operated;
 use crate::journal::facts::Origin;
 use crate::kinds::{RollbackPrimary, RollbackVolume};
@@ -74,17 +74,6 @@ impl Unit<'_> {
             instance,
             previous: None,
         }))
-    }
-
-    /// Says how to rebuild the replicas if they get snapshots or copies, which are taken one by one.
-    pub fn advice(&self) -> Option<String> {
-        self.volumes.iter().find(|planned| planned.volume.is_none())?;
-        let primary =
-            self.primary().ok()?.map(|it| it.instance).or_else(|| self.live?.primary())?;
-        let instances = self.instances();
-        let replicas: Vec<_> =
-            instances.iter().map(String::as_str).filter(|it| *it != primary).collect();
-        Some(format!("{}: {}", self.key, rebuild_advice(&self.key, &replicas)?))
     }
 
     fn mismatch(&self, live: &Operated, has_primary: bool) -> Option<String> {

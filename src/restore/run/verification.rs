@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::kinds::{Reason, Site, VerifiedSite};
+use crate::kinds::{Reason, RestoreFailure, Site, VerifiedSite};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
+use crate::restore::members::{self, Recovery};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::plan::live::Live;
 use crate::restore::plan::reads::Observed;
@@ -69,6 +70,29 @@ impl RestoreContext {
         attempt.map(|it| VerifiedSite { left_out: it.left_out + count, ..it })
     }
 
+    /// With `acceptDataLoss`, members that may disagree get only a notice.
+    async fn loose_members(
+        &self,
+        live: &Site,
+        plan: &mut Plan,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let claims = plan.index.items.keys().filter(|it| it.is_pvc());
+        if claims.count() < 2 {
+            return Ok(vec![]);
+        }
+
+        let is_whole = self.rules.has_backup() && !self.is_partial();
+        let recovery = if is_whole { Recovery::WholeSite } else { Recovery::Other };
+        let mut found = members::to_rebuild(&self.cluster, live, self.created, recovery).await?;
+        if !found.is_empty() {
+            plan.notices.retain(|it| it.reason != Reason::ReplicasMayDiverge.as_str());
+        }
+        if self.accept_data_loss {
+            plan.notices.append(&mut found);
+        }
+        Ok(found)
+    }
+
     async fn await_tenant(
         &self,
         writer: &ObjectWriter<'_>,
@@ -121,6 +145,7 @@ impl RestoreContext {
         match checked {
             Ok(mut failures) => {
                 failures.extend(Box::pin(self.deleters(plan)).await?);
+                failures.extend(Box::pin(self.loose_members(live, plan)).await?);
                 failures.extend(Box::pin(self.later_events(job, plan)).await?.failures(plan));
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
                 progress.stage.created_mut().refused.extend(failures);

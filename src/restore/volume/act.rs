@@ -203,7 +203,7 @@ impl Provider<'_> {
         };
         let own = facts.wanted.volume.clone().unwrap_or_default();
         let binding = match chosen.source {
-            Source::Existing | Source::Empty => Ok(Binding::Empty),
+            Source::Existing | Source::Primary(_) | Source::Empty => Ok(Binding::Empty),
             Source::Original => Ok(existing(own)),
             Source::Later(name) => Ok(Binding::Released(name)),
             Source::Reserved(name) => Ok(Binding::Volume(name)),

@@ -40,7 +40,7 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
         .filter(|_| uses_volumes)
         .map(|it| within_reach(facts, it));
     let (mut best, mut lesser): (Vec<_>, Vec<_>) = volumes.partition(|it| it.doubt.is_none());
-    best.extend(copies(facts));
+    best.extend(from_primary(facts).map_or_else(|| copies(facts), |it| vec![it]));
     lesser.extend(reserved(facts).filter(|_| operation == Operation::Restore));
     lesser.extend(users_snapshots(facts));
     lesser.extend(facts.wanted.may_be_empty.then(|| empty(facts)));
@@ -270,6 +270,7 @@ fn allows(from: DataSource, source: &Source) -> bool {
         }
         Source::Snapshot | Source::ArchivedSnapshot => from == DataSource::Snapshot,
         Source::Store(_) => from == DataSource::Store,
+        Source::Primary(_) => from != DataSource::Volume,
         Source::Existing | Source::Empty => true,
     }
 }
@@ -580,6 +581,17 @@ fn reservation(facts: &Facts) -> Option<&Volume> {
 fn reserved(facts: &Facts) -> Option<Candidate> {
     let volume = facts.cluster.others.iter().find(|it| it.is_reserved())?;
     Some(candidate(Source::Reserved(volume.name.clone()), data_on(facts, volume, None, true)))
+}
+
+/// The backup of a replica may be ahead of its primary's, so the replica starts empty.
+fn from_primary(facts: &Facts) -> Option<Candidate> {
+    let has_peers = !matches!(facts.wanted.operation, Operation::NewClaim | Operation::Drill);
+    let can_start_empty = has_peers && !facts.options.accepts_loss && occupied(facts).is_none();
+    let primary = facts.backup.primary.clone().filter(|_| can_start_empty)?;
+    Some(candidate(
+        Source::Primary(primary),
+        Ok(Data { time: facts.backup.time, ..Data::default() }),
+    ))
 }
 
 /// Returns the backup's own snapshot and copy, the better one first.

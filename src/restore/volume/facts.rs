@@ -200,6 +200,8 @@ pub struct Catalogued {
     /// The PVC, and the others of its Pods that have data.
     pub set: Vec<String>,
     pub mixed: Mixed,
+    /// For a replica, the PVC of the primary from which it can be rebuilt.
+    pub primary: Option<String>,
     /// Describes that set if it is not from one instant.
     pub saved_separately: Option<String>,
     /// Why the catalogue cannot be read.
@@ -254,6 +256,7 @@ impl Catalogued {
             copy: copy.map(|(_, it)| it.clone()),
             set: Vec::from_iter(entry.set_of(claim)),
             mixed: entry.mixed(claim),
+            primary: entry.primary_of(claim).cloned(),
             load_dumps: entry.load_dumps(),
             saved_separately: entry.saved_separately(claim),
             unreadable: None,
@@ -396,6 +399,8 @@ pub enum Source {
     Reserved(String),
     /// A user's VolumeSnapshot in the archive.
     ArchivedSnapshot,
+    /// Nothing, because the database copies the data of this other PVC.
+    Primary(String),
     Empty,
 }
 

@@ -54,7 +54,8 @@ impl Provider<'_> {
         let mut cluster = Cluster { has_movers: self.movers.is_some(), ..Cluster::default() };
         // A volume that this Restore has provisioned is not lost, and an undo binds only what the bin has.
         let is_new = |it: &ClaimResult| {
-            matches!(it.source, ClaimSource::Store | ClaimSource::Snapshot | ClaimSource::Empty)
+            matches!(it.source, ClaimSource::Store | ClaimSource::Snapshot)
+                || it.source.starts_empty()
         };
         if let Some(live) = live
             .as_mut()

@@ -197,9 +197,20 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
                 format!("the PVC gets {volume} with {content} from the backup store{since}"),
             )
         }
+        Source::Primary(claim) => {
+            let gets = format!(
+                "the PVC gets an empty volume, which its database fills from the primary on PVC {claim}"
+            );
+            (ClaimSource::Primary, None, gets)
+        }
         Source::Empty => (ClaimSource::Empty, None, "the PVC gets a new, empty volume".to_owned()),
     };
     let is_stored = source == ClaimSource::Store;
+    let consistency = match source {
+        ClaimSource::Snapshot => backup.snapshot.as_ref().map(|it| it.consistency),
+        ClaimSource::Store => copy.map(|it| it.consistency),
+        _ => None,
+    };
     let content = copy.filter(|it| {
         let is_same_data =
             source == ClaimSource::Snapshot && !backup.has_failed && !backup.snapshot_is_older;
@@ -258,6 +269,8 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         source,
         time: data.time,
         newer: data.is_newer,
+        in_use: consistency
+            .is_some_and(|it| !matches!(it, Some(Consistency::Stopped | Consistency::Quiesced))),
         unconfirmed: match chosen.source {
             _ if is_unreachable => true,
             Source::Reattach => !facts.can_test_mount(),

@@ -123,6 +123,9 @@ pub struct Summary {
     /// The PVCs that Pods mount together. Unset with fewer than two PVCs, and in entries from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sets: Option<Vec<ClaimSet>>,
+    /// For each PVC of a described replica, the PVC of its primary.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub primaries: BTreeMap<String, String>,
     /// For a copy that has shrunk, the recent backup in which it was larger.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copy_peaks: BTreeMap<String, CopyPeak>,

@@ -38,6 +38,13 @@ impl CatalogueEntry {
         set.filter(|it| self.has_data_of(it)).cloned().chain([claim.to_owned()]).collect()
     }
 
+    /// Returns the PVC from which a replica can be rebuilt, if this backup has saved all of that Pod.
+    pub fn primary_of(&self, claim: &str) -> Option<&String> {
+        let primary = self.summary.as_ref()?.primaries.get(claim)?;
+        let is_saved = |it: &String| self.has_data_of(it) && !self.failed.contains(it);
+        self.set_of(primary).iter().all(is_saved).then_some(primary)
+    }
+
     /// Returns the command that gives these PVCs, and the others of their Pods, their data from this backup.
     pub(crate) fn rollback(&self, claims: impl IntoIterator<Item = String>) -> Command<'_> {
         let claims: ClaimSet = claims.into_iter().flat_map(|it| self.set_of(&it)).collect();
@@ -75,18 +82,12 @@ impl CatalogueEntry {
 
     /// Describes a PVC together with those of its Pods and of their fellow members, if they were saved in use.
     pub fn saved_separately(&self, claim: &str) -> Option<String> {
-        let members = self
-            .saved()
-            .filter(|it| member_prefix(it).is_some() && member_prefix(it) == member_prefix(claim));
-        let own = self.set_of(claim);
-        let all: ClaimSet = members.map(str::to_owned).chain(own.clone()).collect();
-
-        let advice = if all == own {
-            ""
-        } else {
-            "; if they are replicas, check that they agree, or rebuild all but the primary"
-        };
-        Some(self.describe_spread(all)? + advice)
+        let members = self.saved().filter(|it| {
+            self.primary_of(it).is_none()
+                && member_prefix(it).is_some()
+                && member_prefix(it) == member_prefix(claim)
+        });
+        self.describe_spread(members.map(str::to_owned).chain(self.set_of(claim)).collect())
     }
 
     fn describe_spread(&self, set: ClaimSet) -> Option<String> {

@@ -1,4 +1,15 @@
-//! Recognizes the PVCs that are the same volume of different members. Pure.
+//! Recognizes the members of a database, by their PVCs and their labels. Pure.
+
+use serde_json::Value;
+
+/// Whether a Pod has a label such as `role: primary`, as Patroni, most operators and most charts set it.
+pub fn is_labelled_primary(pod: &Value) -> bool {
+    pod["metadata"]["labels"].as_object().into_iter().flatten().any(|(name, value)| {
+        let name = name.to_ascii_lowercase();
+        (name.ends_with("role") || name.ends_with("component"))
+            && matches!(value.as_str(), Some("primary" | "master" | "leader"))
+    })
+}
 
 /// Returns what precedes and follows the last number between hyphens.
 pub fn without_ordinal(claim: &str) -> Vec<&str> {

@@ -29,7 +29,7 @@ fn fate(tenant: &Tenant, key: &ObjectKey, claim: &ObjectKey) -> [bool; 2] {
 
 /// Whether two workloads are members of one system. Charts give a primary and its replicas one governing
 /// Service, or else the same image within one release.
-fn are_members(one: &Outline, other: &Outline) -> bool {
+pub fn are_members(one: &Outline, other: &Outline) -> bool {
     let [own_release, other_release] = [one, other].map(|it| it.labels.get(RELEASE_LABEL));
     let is_one_program =
         own_release.is_some() && own_release == other_release && one.image == other.image;

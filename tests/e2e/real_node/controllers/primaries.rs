@@ -80,8 +80,8 @@ async fn a_restore_finds_the_last_primary_or_refuses() {
     tenant.reprieve(restore, 3, &["which instance was the primary", "--from=snapshot"]);
     assert_eq!(tenant.get("pvc -l cnpg.io/cluster=db")["items"], json!([]));
 
-    let output = tenant.reprieve(&format!("{restore} --from=snapshot"), 0, &["instanceName=db-1"]);
-    tenant.follow_advice(&output, "delete");
+    let output = tenant.reprieve(&format!("{restore} --from=snapshot"), 3, &["pod/db-1"]);
+    tenant.rebuild_as_printed(&output);
     tenant.wait_until_healthy();
     tenant.expect_recovered_with(&backed_up);
 }
@@ -98,9 +98,9 @@ async fn a_rollback_and_its_undo_each_set_the_primary_of_their_volumes() {
     let all = tenant.client().committed();
 
     tenant.reprieve("rollback site-acme --claim=acme/db-2 --yes", 3, &["PVC db-1 would keep"]);
-    let output = tenant.reprieve("rollback site-acme --yes", 0, &["db-1 becomes the primary"]);
+    let output = tenant.reprieve("rollback site-acme --yes", 3, &["db-1 becomes the primary"]);
     let (_, result) = output.split_once("confirmed").expect("a confirmation");
-    tenant.follow_advice(result, "delete");
+    tenant.rebuild_as_printed(result);
     tenant.wait_until_healthy();
     tenant.expect_recovered_with(&backed_up);
     assert!(tenant.rows("db-rw").is_disjoint(&later));

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use crate::plugin::printed_rebuilds;
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{Database, Rows, in_files};
 use crate::support::checks::{elements, text};
@@ -113,14 +114,9 @@ impl<'a> Tenant<'a> {
         self.expect_rows(&self.client().committed(), "the switchover");
     }
 
-    /// Runs the kubectl commands with this verb that a result advises.
-    #[track_caller]
-    pub fn follow_advice(&self, output: &str, verb: &str) {
-        let quoted = output.split('`').filter_map(|text| text.strip_prefix("kubectl "));
-        let commands: Vec<_> = quoted.filter(|command| command.starts_with(verb)).collect();
-        assert!(!commands.is_empty(), "expected the advice `kubectl {verb}` in: {output}");
-        for command in commands {
-            self.stage.admin.kubectl(command).expect_ok();
+    pub fn rebuild_as_printed(&self, output: &str) {
+        for command in printed_rebuilds(output) {
+            self.stage.admin.kubectl(&command).expect_ok();
         }
     }
 

@@ -11,12 +11,13 @@ use super::{Cluster, elements, text};
 use crate::plugin::PluginUser;
 
 /// The reasons of the failures that only a run can find. A plan warns of `ExternalData`.
-const UNFORESEEABLE: [&str; 10] = [
+const UNFORESEEABLE: [&str; 11] = [
     "CancelledByUser",
     "ExternalData",
     "FilesLost",
     "HookFailed",
     "NotRecreated",
+    "ReplicasMayDiverge",
     "StoppedServing",
     "TenantDown",
     "VolumeUnconfirmed",

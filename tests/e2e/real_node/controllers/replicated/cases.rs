@@ -1,17 +1,13 @@
 //! The accidents that several of the databases go through.
 
-use std::time::Duration;
-
 use serde_json::Value;
 
 use super::tenant::{Tenant, retry};
+use crate::plugin::printed_rebuilds;
 use crate::real_node::tenant::Rows;
 use crate::support::checks::{elements, text};
 
 const CLAIM: &str = "PersistentVolumeClaim";
-
-/// Deletions in one Site share an entry if they are at most 10 whole seconds apart.
-const BETWEEN_ACCIDENTS: Duration = Duration::from_secs(12);
 
 /// A Backup, and the writes that were acknowledged before it began.
 pub struct Saved {
@@ -50,14 +46,22 @@ impl Tenant<'_> {
 
     /// Causes an accident that harms an object of this kind. Returns its entries, except additions.
     pub fn entries_of(&self, kind: &str, accident: impl FnOnce()) -> Vec<Value> {
-        // An accident that joins an earlier entry has no ID of its own.
-        std::thread::sleep(BETWEEN_ACCIDENTS);
         let earlier = self.timeline();
         accident();
 
         retry("the accident's entries", || {
             let mut entries = self.timeline();
-            entries.retain(|entry| earlier.iter().all(|it| it["id"] != entry["id"]));
+            // An accident may join an earlier entry.
+            let names = |entry: &Value| {
+                Vec::from_iter(
+                    elements(&entry["objects"])
+                        .iter()
+                        .map(|it| [&it["action"], &it["kind"], &it["name"]].map(Value::to_string)),
+                )
+            };
+            entries.retain(|entry| {
+                earlier.iter().all(|it| it["id"] != entry["id"] || names(it) != names(entry))
+            });
             entries.retain(|entry| entry["restore"].is_null() && harms(entry, ""));
             if entries.iter().any(|entry| harms(entry, kind)) {
                 Ok(entries)
@@ -69,12 +73,19 @@ impl Tenant<'_> {
 
     /// Deletes a member's PVC and Pod, and waits until it has copied the data again.
     pub fn rebuild(&self, member: &str) {
+        self.rebuild_with(&format!("delete -n acme pvc/data-{member} pod/{member}"));
+        self.expect_serving("a rebuilt member");
+    }
+
+    /// Runs a command whose last word is the member's Pod.
+    fn rebuild_with(&self, command: &str) {
+        let member = command.rsplit('/').next().expect("a Pod");
         let old = self.volume_of(member);
-        self.kubectl(&format!("delete pvc/data-{member} pod/{member} --wait=false"));
+        self.stage.admin.kubectl(command).expect_ok();
         self.stage.admin.wait_until("pvc -n acme", "a new volume", |list| {
             elements(&list["items"]).iter().all(|it| text(&it["spec"]["volumeName"]) != old)
         });
-        self.expect_serving("a rebuilt member");
+        self.wait_until_ready();
     }
 
     pub fn is_left_alone_after_rebuilding(&self, member: &str) {
@@ -134,57 +145,23 @@ impl Tenant<'_> {
         Saved { name, writes }
     }
 
-    /// Deletes all keys, and rolls all members back. The `agreeing` ones must then have the same
-    /// keys. Returns the plan.
-    pub fn is_wiped_and_rolled_back(&self, saved: &Saved, agreeing: &[&str]) -> String {
+    /// Deletes all keys, rolls all members back, and runs the printed commands. Returns the plan.
+    pub fn is_wiped_and_rolled_back(&self, saved: &Saved) -> String {
         self.client("wipe");
         let later = self.wait_for_write();
-
         let rollback = format!("rollback site-acme --backup={}", saved.name);
         let plan = self.reprieve(&format!("{rollback} --dry-run"), 0, &[]);
         self.expect_warning(&plan);
-        // The command prints the plan again, so only what follows the confirmation is the result.
-        let output = self.reprieve(&format!("{rollback} --yes"), 0, &[]);
-        self.expect_warning(output.split_once(" confirmed\n").expect("a result").1);
 
+        let output = self.reprieve(&format!("{rollback} --yes"), 3, &["replicas may disagree"]);
         self.give_up_all_except(&saved.writes);
-        let stored = self.expect_served_by("a rollback", agreeing);
+        let rebuilds = printed_rebuilds(&output);
+        assert_eq!(rebuilds.len(), self.members.len() - 1, "{output}");
+        rebuilds.iter().for_each(|it| self.rebuild_with(it));
+
+        let stored = self.expect_served_by("a rollback", &self.members);
         assert!(!stored.contains(&later), "the data has not gone back");
         plan
-    }
-
-    /// An etcd member that is ahead of the elected leader may never join, and the rollback then waits.
-    /// The rebuild that its plan advises must bring all members to agree.
-    pub fn is_rolled_back_with_a_member_ahead(&self, saved: &Saved, member: &str) {
-        self.client("wipe");
-        let later = self.wait_for_write();
-
-        let output = self.reprieve(
-            &format!("rollback site-acme --backup={} --yes --no-wait", saved.name),
-            0,
-            &[],
-        );
-        self.expect_warning(&output);
-        let restore =
-            output.lines().find_map(|it| it.strip_suffix(" confirmed")).expect("a Restore");
-        self.stage.admin.wait_until(restore, "the new volumes", |it| {
-            matches!(text(&it["status"]["rollback"]["stage"]), "Starting" | "Finished")
-        });
-        self.give_up_all_except(&saved.writes);
-        self.wait_for_write();
-
-        std::thread::sleep(Duration::from_secs(15));
-        if self.stage.admin.get(restore)["status"]["completionTime"].is_null() {
-            self.stage.patch(restore, r#"{"spec":{"cancel":true}}"#);
-            self.stage
-                .admin
-                .wait_until(restore, "its end", |it| it["status"]["completionTime"].is_string());
-        }
-        self.rebuild(member);
-        assert!(
-            !self.expect_served_by("a rollback", &self.members).contains(&later),
-            "the data has not gone back"
-        );
     }
 
     /// Checks that a warning about the different moments names the PVC of each member.

@@ -10,6 +10,6 @@ async fn etcd_keeps_every_acknowledged_write() {
 
     tenant.is_left_alone_after_rebuilding("db-node-0");
     let saved = tenant.back_up_with_late_member("good", "db-node-2");
-    tenant.is_rolled_back_with_a_member_ahead(&saved, "db-node-2");
+    tenant.is_wiped_and_rolled_back(&saved);
     tenant.is_uninstalled();
 }

@@ -18,11 +18,10 @@ async fn mariadb_keeps_every_acknowledged_write() {
 
     // A replica that is ahead of its primary agrees with it only after a rebuild.
     let saved = tenant.back_up_with_late_member("good", REPLICA);
-    tenant.is_wiped_and_rolled_back(&saved, &[PRIMARY]);
+    tenant.is_wiped_and_rolled_back(&saved);
     tenant.is_left_alone_after_rebuilding(REPLICA);
 
     stage.patch_site("acme", &json!({"data": {"snapshots": false, "store": true}}));
-    let plan = tenant.is_wiped_and_rolled_back(&tenant.back_up("copied"), &[PRIMARY]);
+    let plan = tenant.is_wiped_and_rolled_back(&tenant.back_up("copied"));
     assert!(plan.contains("copy of backup copied"), "{plan}");
-    tenant.rebuild(REPLICA);
 }

@@ -27,7 +27,7 @@ async fn redis_with_sentinel_keeps_every_acknowledged_write() {
     let saved = tenant.back_up("good");
     inspect(&tenant);
     roll_back_the_last_replica(&tenant);
-    tenant.is_wiped_and_rolled_back(&saved, &tenant.members);
+    tenant.is_wiped_and_rolled_back(&saved);
 
     hold_and_cancel(&tenant);
     tenant.deploy(&["--set=redis.replicas.node=4"]);

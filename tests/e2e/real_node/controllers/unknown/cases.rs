@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::tenant::{Program, Tenant, patiently};
-use crate::plugin::printed_commands;
+use crate::plugin::{printed_commands, printed_rebuilds};
 use crate::real_node::crashes::with_crashes;
 use crate::real_node::stage::Stage;
 use crate::support::checks::{elements, text};
@@ -102,22 +102,22 @@ impl<P: Program> Tenant<'_, P> {
 
     /// Replicas that are behind their primary must catch up without help.
     pub fn is_rolled_back(&self, state: &[&str]) {
-        self.roll_back(self.program.primary(self.stage).as_deref(), state, |_| {});
+        self.roll_back(self.program.primary(self.stage).as_deref(), state, P::REPLICAS > 1);
     }
 
-    /// A replica that is ahead of its primary may never follow it. The rollback advises a rebuild, and
-    /// its undo must still work after that.
-    pub fn is_rolled_back_with_a_replica_ahead(&self, replica: &str, state: &[&str]) {
-        self.roll_back(Some(replica), state, |output| {
-            assert!(output.contains("rebuild all but the primary"), "{output}");
-            self.wait_for_writes();
-            assert_ne!(self.program.primary(self.stage).as_deref(), Some(replica));
-            self.kubectl(&format!("delete pvc/data-{replica} pod/{replica}"));
-        });
+    /// A replica that is ahead of its primary may never follow it. If the policy describes the database, the
+    /// replica starts empty.
+    pub fn is_rolled_back_with_a_replica_ahead(
+        &self,
+        replica: &str,
+        state: &[&str],
+        is_described: bool,
+    ) {
+        self.roll_back(Some(replica), state, !is_described);
     }
 
-    /// `follow_advice` gets the output of the rollback.
-    fn roll_back(&self, ahead: Option<&str>, state: &[&str], follow_advice: impl FnOnce(&str)) {
+    /// The undo of a rollback must still work after the printed rebuilds.
+    fn roll_back(&self, ahead: Option<&str>, state: &[&str], needs_rebuild: bool) {
         let saved = self.acknowledged();
         self.back_up(ahead);
         self.wait_for_writes();
@@ -126,8 +126,11 @@ impl<P: Program> Tenant<'_, P> {
         self.wait_for_writes();
         let latest = self.acknowledged();
 
-        let output = self.reprieve("rollback site-acme --backup=good --yes", 0, state);
-        follow_advice(&output);
+        let code = if needs_rebuild { 3 } else { 0 };
+        let output = self.reprieve("rollback site-acme --backup=good --yes", code, state);
+        for command in needs_rebuild.then(|| printed_rebuilds(&output)).into_iter().flatten() {
+            self.stage.admin.kubectl(&command).expect_ok();
+        }
         let stored = self.expect_serving("a rollback", &saved);
         assert!(stored.is_disjoint(&(&latest - &after_backup)), "the data has not gone back");
 
@@ -200,7 +203,7 @@ impl<P: Program> Tenant<'_, P> {
 }
 
 /// Kills the operator after its writes during a rollback. The stage must not have Reprieve yet.
-pub async fn survives_crashes(stage: &Stage, program: impl Program) {
+pub async fn survives_crashes<P: Program>(stage: &Stage, program: P) {
     crate::support::install::install(&stage.sandbox).await;
     let operator = stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let tenant = Tenant::create(stage, program);
@@ -223,6 +226,13 @@ pub async fn survives_crashes(stage: &Stage, program: impl Program) {
         it["status"]["completionTime"].is_string()
     })
     .await;
-    expect_condition(&ended, "Succeeded", &["True RolledBack"]);
+    if P::REPLICAS > 1 {
+        expect_condition(&ended, "Succeeded", &["False ReplicasMayDiverge"]);
+        printed_rebuilds(&ended["status"]["failures"].to_string())
+            .iter()
+            .for_each(|it| _ = stage.admin.kubectl(it).expect_ok());
+    } else {
+        expect_condition(&ended, "Succeeded", &["True RolledBack"]);
+    }
     tenant.expect_serving("crashes", &saved);
 }

@@ -100,7 +100,7 @@ async fn patroni_keeps_every_row_through_undos() {
     tenant.is_deleted();
     tenant.is_recreated_by_a_sync(&["ConfigMap/acme/db-config"]);
     let standby = text(&tenant.program.roles(stage)["sync_standby"]).to_owned();
-    tenant.is_rolled_back_with_a_replica_ahead(&standby, &["ConfigMap/acme/db-leader"]);
+    tenant.is_rolled_back_with_a_replica_ahead(&standby, &["ConfigMap/acme/db-leader"], false);
     tenant.is_hit_by_a_script(false);
     tenant.is_scaled_to_zero();
     tenant.gets_a_wrong_image(|| tenant.wait_for_writes());
@@ -129,6 +129,12 @@ async fn patroni_with_endpoints_is_inspected_held_and_rebuilt() {
         tenant.kubectl(&format!("delete pvc/data-{0} pod/{0}", instance("sync_standby")))
     });
     tenant.is_hit_by_a_script(false);
+    stage.admin.kubectl("delete backup.reprieve.dev good").expect_ok();
+    tenant.is_rolled_back_with_a_replica_ahead(
+        &instance("sync_standby"),
+        &["filled by its primary"],
+        true,
+    );
     tenant.is_inspected();
 }
 

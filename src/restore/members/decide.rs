@@ -1,0 +1,168 @@
+//! Chooses the member whose data stays, among those that may disagree. Pure.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::cluster::objects::disks::members::is_labelled_primary;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::{Outline, Role};
+use crate::cluster::objects::readiness::readiness;
+use crate::kinds::{ClaimResult, ClaimSource, Command, Reason, RestoreFailure, Time};
+use crate::restore::gate::decide::are_members;
+use crate::restore::gate::facts::Tenant;
+use crate::restore::job::failure;
+
+pub struct Facts {
+    pub site: String,
+    pub tenant: Tenant,
+    pub disks: BTreeMap<ObjectKey, Disk>,
+    pub pods: BTreeMap<ObjectKey, Pod>,
+    /// Whether the user has chosen the PVCs, and so knows that the others keep newer data.
+    pub names_claims: bool,
+}
+
+pub struct Disk {
+    created: Option<Time>,
+    /// What this recovery, or one that it may repeat, has given it.
+    result: Option<ClaimResult>,
+    is_own: bool,
+}
+
+impl Disk {
+    /// The data that was saved in use counts from `earliest` on, and other data from `start` on.
+    pub fn of(live: &Value, start: Time, earliest: Time) -> Self {
+        let created = serde_json::from_value(live["metadata"]["creationTimestamp"].clone()).ok();
+        let is_own = created >= Some(start);
+        let result = ClaimResult::recorded_on(live).map(|it| it.1);
+        Self {
+            created,
+            result: result.filter(|it| is_own || it.in_use && created >= Some(earliest)),
+            is_own,
+        }
+    }
+
+    fn saved(&self) -> Option<&ClaimResult> {
+        self.result.as_ref().filter(|it| it.source.is_saved())
+    }
+
+    /// A PVC that is younger than the backup may have started empty.
+    fn is_newer_than(&self, backup: Option<Time>) -> bool {
+        match &self.result {
+            Some(it) => it.newer && !it.source.is_saved() && it.source != ClaimSource::Existing,
+            None => self.created < backup,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Pod {
+    is_primary: bool,
+    is_ready: bool,
+}
+
+impl Pod {
+    pub fn of(live: &Value) -> Self {
+        Self { is_primary: is_labelled_primary(live), is_ready: readiness(live).is_ready() }
+    }
+}
+
+struct Member<'a> {
+    workload: &'a Outline,
+    key: ObjectKey,
+    pod: Pod,
+    disks: Vec<(&'a ObjectKey, &'a Disk)>,
+}
+
+impl Member<'_> {
+    fn saved(&self) -> Option<&ClaimResult> {
+        self.disks.iter().find_map(|it| it.1.saved())
+    }
+
+    fn is_fellow_of(&self, other: &Self) -> bool {
+        are_members(self.workload, other.workload) && self.workload.image == other.workload.image
+    }
+}
+
+/// Returns the Pods of StatefulSets and of operators, each with the PVCs that only it uses.
+fn members(facts: &Facts) -> Vec<Member<'_>> {
+    let mut all: BTreeMap<ObjectKey, Member<'_>> = BTreeMap::new();
+    for (claim, disk) in facts.disks.iter().filter(|it| facts.tenant.0.contains_key(it.0)) {
+        let users = Vec::from_iter(facts.tenant.all(Role::Workload).filter(|it| it.runs_on(claim)));
+        let [workload] = users[..] else { continue };
+        let name = match workload.ordinal_of(claim) {
+            Some(ordinal) => format!("{}-{ordinal}", workload.key.name),
+            None if workload.key.is("", "Pod") => workload.key.name.clone(),
+            None => continue,
+        };
+
+        let key = ObjectKey::new("", "Pod", claim.namespace.as_deref(), &name);
+        let pod = facts.pods.get(&key).copied().unwrap_or_default();
+        let member = Member { workload, key: key.clone(), pod, disks: vec![] };
+        all.entry(key).or_insert(member).disks.push((claim, disk));
+    }
+    all.into_values().collect()
+}
+
+pub fn to_rebuild(facts: &Facts) -> Vec<RestoreFailure> {
+    let mut left = members(facts);
+    let mut failures = vec![];
+    while !left.is_empty() {
+        let first = left.remove(0);
+        let mut group = Vec::from_iter(left.extract_if(.., |it| it.is_fellow_of(&first)));
+        group.insert(0, first);
+        failures.extend(of_group(facts, &group));
+    }
+    failures
+}
+
+fn of_group(facts: &Facts, group: &[Member<'_>]) -> Vec<RestoreFailure> {
+    let saved = || group.iter().filter_map(Member::saved);
+    let backup = saved().filter_map(|it| it.time).min();
+    let is_newer = |it: &Member<'_>| {
+        backup.is_some()
+            && it.saved().is_none()
+            && it.disks.iter().any(|it| it.1.is_newer_than(backup))
+    };
+    let is_written =
+        group.iter().flat_map(|it| &it.disks).any(|it| it.1.is_own && it.1.saved().is_some());
+    let is_mixed = is_written && !facts.names_claims && group.iter().any(is_newer);
+    if !is_mixed && saved().filter(|it| it.in_use).count() < 2 {
+        return vec![];
+    }
+
+    let with_data = || group.iter().filter(|it| it.saved().is_some() || is_newer(it));
+    let best =
+        with_data().rev().max_by_key(|it| (is_newer(it), it.pod.is_primary, it.pod.is_ready));
+    let Some(keeper) = best else { return vec![] };
+
+    if !is_newer(keeper) && !keeper.pod.is_primary && !keeper.pod.is_ready {
+        let why = "and its fellow members have data from different moments, and none is ready. Once the primary is, delete the PVC and the Pod of each replica";
+        return vec![failure(
+            &facts.site,
+            Some(keeper.key.to_string()),
+            Reason::ReplicasMayDiverge,
+            why,
+        )];
+    }
+
+    // A member that cannot start goes first, so that no quorum is lost.
+    let mut others =
+        Vec::from_iter(with_data().filter(|it| it.key != keeper.key && it.saved().is_some()));
+    others.sort_by_key(|it| it.pod.is_ready);
+    let why = format!(
+        "has data from another moment than {}, so replicas may disagree. Shards need no rebuild, but a check. \
+         Rebuild one replica at a time, while all others are ready:",
+        keeper.key.name
+    );
+    let fail = |it: &Member<'_>| {
+        let command = Command::Rebuild {
+            namespace: it.key.namespace.as_deref().unwrap_or_default(),
+            pod: &it.key.name,
+            claims: it.disks.iter().map(|it| it.0.name.clone()).collect(),
+        };
+        failure(&facts.site, Some(it.key.to_string()), Reason::ReplicasMayDiverge, &why)
+            .with_command(Some(command))
+    };
+    others.into_iter().map(fail).collect()
+}

@@ -1,0 +1,91 @@
+use serde_json::{Value, json};
+
+use super::decide::{Disk, Facts, Pod, to_rebuild};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::Outline;
+use crate::kinds::{ClaimResult, ClaimSource, names};
+use crate::restore::database_fixtures::at;
+use crate::restore::gate::facts::Tenant;
+
+const BACKUP: i64 = 100;
+const START: i64 = 200;
+
+fn claim(state: &str) -> Value {
+    let is_saved = state.contains("snapshot");
+    let earlier =
+        [("older", 0), ("repeated", START - 1)].into_iter().find(|it| state.contains(it.0));
+    let created = earlier.map_or(START, |it| it.1);
+    let mut live = json!({"metadata": {"creationTimestamp": at(created)}, "spec": {"volumeName": "v"}, "status": {"phase": "Bound"}});
+
+    let result = ClaimResult {
+        source: ClaimSource::Snapshot,
+        time: Some(at(BACKUP)),
+        in_use: !state.contains("stopped"),
+        ..ClaimResult::default()
+    };
+    if is_saved {
+        live["metadata"]["annotations"][names::ANNOTATION_RESTORED_FROM] =
+            json!(result.annotation("r"));
+    }
+    live
+}
+
+/// Takes the state of each member of one StatefulSet, and returns the ordinals to rebuild.
+fn rebuilt(states: &[&str]) -> String {
+    let key = |text: String| text.parse::<ObjectKey>().unwrap();
+    let set = json!({"spec": {"replicas": states.len(), "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}});
+    let mut outlines = Vec::from_iter(Outline::of(&key("StatefulSet.apps/a/db".to_owned()), &set));
+    let (mut disks, mut pods) = (vec![], vec![]);
+
+    for (ordinal, state) in states.iter().enumerate() {
+        let (name, live) =
+            (key(format!("PersistentVolumeClaim/a/data-db-{ordinal}")), claim(state));
+        outlines.extend(Outline::of(&name, &live));
+        disks.push((name, Disk::of(&live, at(START), at(BACKUP))));
+
+        let ready = if state.contains("stuck") { "False" } else { "True" };
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"labels": {"spilo-role": if state.contains("primary") { "master" } else { "replica" }}},
+            "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]},
+        });
+        pods.push((key(format!("Pod/a/db-{ordinal}")), Pod::of(&pod)));
+    }
+
+    let facts = Facts {
+        site: "acme".to_owned(),
+        tenant: Tenant::of(outlines),
+        disks: disks.into_iter().collect(),
+        pods: pods.into_iter().collect(),
+        names_claims: false,
+    };
+    to_rebuild(&facts).iter().filter_map(|it| it.command.as_ref()?.chars().last()).collect()
+}
+
+#[test]
+fn all_but_the_best_member_are_rebuilt() {
+    for (states, expected) in [
+        (&["snapshot", "snapshot", "snapshot"][..], "12"),
+        (&["snapshot", "snapshot primary"], "0"),
+        (&["repeated snapshot", "repeated snapshot"], "1"),
+        (&["snapshot stuck", "snapshot stuck"], ""),
+        (&["snapshot", "snapshot", "snapshot stuck"], "21"),
+        (&["snapshot stuck", "snapshot"], "0"),
+        (&["stopped snapshot", "older", "older"], "0"),
+        (&["empty primary", "snapshot", "snapshot"], "2"),
+    ] {
+        assert_eq!(rebuilt(states), expected, "{states:?}");
+    }
+}
+
+#[test]
+fn members_that_cannot_disagree_are_left_alone() {
+    for states in [
+        &["snapshot"][..],
+        &["stopped snapshot", "stopped snapshot"],
+        &["snapshot", "empty"],
+        &["older snapshot", "older snapshot"],
+    ] {
+        assert_eq!(rebuilt(states), "", "{states:?}");
+    }
+}
