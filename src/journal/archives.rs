@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::details::Details;
 use super::facts::{Body, Origin, Version};
+use super::helm_record::as_deployed;
 use super::leaves::Leaves;
 use super::reversals::Reversal;
 use crate::cluster::Error;
@@ -182,14 +183,14 @@ impl Archives {
         }
         loaded.sort_by_key(|it| rank(&it.key));
         for entry in loaded {
-            writer.add(&with_expected_state(entry, since)).await?;
+            writer.add(&with_expected_state(with_deployed_release(entry), since)).await?;
         }
         for (source, keys) in stored {
             let (location, expected) = &self.sources[source];
             let mut reader = store.read(location, expected.clone()).await?;
             while let Some(entry) = reader.next().await? {
                 if keys.contains(&entry.key) {
-                    writer.add(&with_expected_state(entry, since)).await?;
+                    writer.add(&with_expected_state(with_deployed_release(entry), since)).await?;
                 }
             }
         }
@@ -239,6 +240,11 @@ fn details_of(event: Option<&JsonText>) -> Details {
 
 fn live_form(entry: &Entry) -> Value {
     entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object.clone())
+}
+
+fn with_deployed_release(entry: Entry) -> Entry {
+    let deployed = entry.key.is("", "Secret").then(|| as_deployed(&live_form(&entry))).flatten();
+    deployed.and_then(journal::entry_of).unwrap_or(entry)
 }
 
 /// Says whether the restore is to wait for a workload.

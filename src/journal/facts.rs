@@ -71,8 +71,7 @@ pub struct Version {
     pub release: Option<String>,
     /// Whether Helm may prune this revision.
     pub is_prunable: bool,
-    /// The Helm release that this Secret records as being uninstalled, with its revision.
-    pub uninstalled: Option<String>,
+
     /// For a PVC, its place in a replicated database.
     pub member: Option<Member>,
     /// For a replicated database, its instances.
@@ -170,10 +169,7 @@ impl Version {
         let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
         let labels = &metadata["labels"];
-        let is_uninstalled = labels["owner"] == "helm"
-            && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
-        let release =
-            text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
+
         let first = live["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
@@ -197,7 +193,7 @@ impl Version {
             claim_templates: claim_templates(live),
             instance: Instance::of(live),
             release: text(&labels["name"]).filter(|_| live["type"] == HELM_RELEASE),
-            uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
+
             is_prunable: matches!(labels["status"].as_str(), Some("superseded" | "failed")),
             owners: owners
                 .filter_map(|it| Controller::named_by(it, key.namespace.as_deref()))

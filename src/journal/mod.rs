@@ -3,6 +3,7 @@
 pub mod archives;
 pub mod details;
 pub mod facts;
+mod helm_record;
 mod kinship;
 pub mod leaves;
 pub mod read;

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use serde_json::json;
+
 use super::data::DataSource;
 use super::{ObjectSelector, OnConflict, RestoreSpec};
 use crate::kinds::format::{shell_word, site_argument};
@@ -76,6 +78,15 @@ pub(crate) enum Command<'a> {
         pod: &'a str,
         claims: Vec<String>,
     },
+    /// Lists the files of a PVC that no Pod uses.
+    Files {
+        namespace: &'a str,
+        claim: &'a str,
+    },
+    /// Lists the volumes that are kept for a Site.
+    Bin {
+        id: &'a str,
+    },
     HelmRollback {
         release: &'a str,
         revision: u64,
@@ -132,6 +143,16 @@ impl fmt::Display for Command<'_> {
             Self::Rebuild { namespace, pod, claims } => {
                 format!("kubectl delete -n {namespace} pvc/{} pod/{pod}", claims.join(" pvc/"))
             }
+            Self::Files { namespace, claim } => {
+                let mount = json!({"name": "left", "mountPath": "/left", "readOnly": true});
+                let volume = json!({"name": "left", "persistentVolumeClaim": {"claimName": claim}});
+                let pod = json!({"spec": {"containers": [{"name": "left", "volumeMounts": [mount]}], "volumes": [volume]}});
+                format!(
+                    "kubectl run left -n {namespace} --rm -i --restart=Never --image=busybox \
+                     --override-type=strategic --overrides='{pod}' --command -- ls -lR /left"
+                )
+            }
+            Self::Bin { id } => of_site("bin ls", id, None),
             Self::HelmRollback { release, revision, namespace } => {
                 format!("helm rollback {} {revision} -n {namespace}", shell_word(release))
             }

@@ -6,7 +6,7 @@ use super::execute::Executor;
 use crate::cluster::client::impersonate::app_binding;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{Reason, Restore, RestoreFailure, names};
+use crate::kinds::{Command, Reason, Restore, RestoreFailure, names};
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, failure};
 use crate::restore::plan::reads::Answer;
@@ -100,10 +100,13 @@ impl Executor<'_> {
                 continue;
             };
             let why = format!(
-                "what was written to the new disk of PVC {} is only on the volume {kept}; copy what you need",
+                "what was written to the new disk of PVC {} is only on the volume {kept}; copy what you need. To see how long it is kept, run",
                 it.claim
             );
-            notices.push(failure(site, None, Reason::DataLeftBehind, why));
+            notices.push(
+                failure(site, None, Reason::DataLeftBehind, why)
+                    .with_command(Some(Command::Bin { id: &self.job.site.id })),
+            );
         }
 
         let passed_on = [Reason::ChangesNotUndone, Reason::SavedSeparately].map(Reason::as_str);

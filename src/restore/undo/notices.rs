@@ -62,12 +62,6 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
         archive::notice(&site.name, &it.key, "v1", Reason::VolumeInBin, why)
             .with_command(Some(command))
     });
-    let releases = selected.restored.iter().filter_map(|it| {
-        let (release, namespace) = (it.uninstalled.as_ref()?, it.key.namespace.as_ref()?);
-        let why = "Helm counts a restored release as uninstalled; before its next upgrade, run";
-        let command = format!("helm rollback {release} -n {namespace}");
-        Some(failure(&site.name, None, Reason::WasBeingDeleted, why).with_command(Some(command)))
-    });
     let earlier = named(selected.deleted_earlier.iter().copied()).map(|all| {
         let why = format!(
             "not taken from a backup, because they were deleted before this period: {all}. To \
@@ -95,7 +89,6 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
         .chain(purged)
         .chain(repeated)
         .map(|(reason, why)| failure(&site.name, None, reason, why))
-        .chain(releases)
         .chain(passed)
         .collect()
 }

@@ -190,10 +190,9 @@ impl Planned {
         });
         let data = self.left_claims.iter().map(|key| {
             let why = format!(
-                "what was written since is only in PVC {}; copy what you need",
-                key.claim_name()
-            );
-            failure(site, None, Reason::DataLeftBehind, why)
+                "what was written since is only in PVC {}; copy what you need. To see its files, run", key.claim_name());
+            let namespace = key.namespace.as_deref().unwrap_or_default();
+            failure(site, None, Reason::DataLeftBehind, why).with_command(Some(Command::Files { namespace, claim: &key.name }))
         });
         data.chain(left).chain(deployed).chain(rollbacks).collect()
     }

@@ -61,15 +61,10 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
     let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
     // Each Site first gets a file with a change.
     office.set_password("acme", "new");
-    office.kubectl("label secret db -n bolt owner=helm name=shop version=3 status=uninstalling");
+    office.kubectl("label secret db -n bolt name=shop");
     let undo = undo_from_now();
     office.kubectl("delete secret -A --field-selector=metadata.name=db");
-    office.run(
-        "oncall",
-        &format!("{undo} --dry-run"),
-        0,
-        &["Create: 2", "helm rollback shop 3 -n bolt"],
-    );
+    office.run("oncall", &format!("{undo} --dry-run"), 0, &["Create: 2"]);
     let files = || ["site-1", "site-2"].map(|id| office.journal_files(id));
     std::fs::copy(&files()[1][1], &files()[0][1]).expect("another Site's file");
     office.run("oncall", &format!("{undo} --yes"), 3, &["journal is invalid"]);

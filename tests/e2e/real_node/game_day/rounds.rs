@@ -159,6 +159,11 @@ impl Day<'_> {
         assert_eq!(self.0.admin.get("configmap banner -n cork")["data"]["text"], "sale");
         SITES.iter().for_each(|it| _ = self.kubectl(&format!("get netpol only-http -n {it}")));
 
+        // The node has no registry, but each of its images has `ls`.
+        let show = commands(&results, "kubectl run ")[0].replace("=busybox", "=postgres:sandbox");
+        let files = self.kubectl(&format!("run {}", show.replace('\'', "")));
+        assert!(files.contains("/left:") && files.contains("-rw"), "{files}");
+
         // Without these, the next upgrade would repeat the accident.
         commands(&results, "helm ").iter().for_each(|it| helm(self.0, it));
         upgrade(self.0, "cork", "unrelated=true");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::tenant::{Tenant, retry};
+use super::tenant::{FILES, Tenant, retry};
 use crate::plugin::printed_rebuilds;
 use crate::real_node::tenant::Rows;
 use crate::support::checks::{elements, text};
@@ -111,8 +111,9 @@ impl Tenant<'_> {
 
         let result = self.reprieve(&printed_undo(&entries), 0, &[]);
         self.expect_serving("uninstalled");
-        let advice = result.split('`').find_map(|it| it.strip_prefix("helm ")).expect(&result);
-        self.helm(&Vec::from_iter(advice.split(' ')));
+        assert!(!result.contains("helm rollback"), "{result}");
+        let chart = format!("{FILES}/chart");
+        self.helm(&["upgrade", "db", &chart, "--reuse-values"]);
         assert_eq!((self.password(), self.volumes()), before);
     }
 

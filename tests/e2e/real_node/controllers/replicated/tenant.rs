@@ -12,7 +12,7 @@ use crate::support::checks::{elements, text};
 use crate::support::user::{WAIT_TIMEOUT, condition};
 use crate::tools::{image_root, run_checked};
 
-const FILES: &str =
+pub const FILES: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/real_node/controllers/replicated");
 
 /// Starts a node with the databases' image, and installs Reprieve with these extra arguments.
