@@ -2423,6 +2423,13 @@ spec:
                           - cause
                           - time
                           type: object
+                        services:
+                          description: >-
+                            The Services that had a ready endpoint, and must keep one. Empty if it had
+                            damage already.
+                          items:
+                            type: string
+                          type: array
                         startTime:
                           description: When its first write was due.
                           format: date-time

@@ -6,13 +6,12 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::backup::HeldBackup;
 use super::condition::Condition;
-use super::nullable;
+use super::{names, nullable};
 
 use super::data::StoredVolume;
 use super::history::SiteHistory;
 use super::hook::{Hooks, RestoreHooks};
 use super::legal_hold::{LegalHold, LegalHoldStatus};
-use super::names;
 use super::notifier::contact;
 use super::references::{NamespaceRef, ObjectRef, PlanBackup};
 use super::restore::drill::DrillOutcome;
@@ -289,6 +288,10 @@ impl Site {
     /// Returns the operator's last verdict.
     pub fn serving(&self) -> Option<&Serving> {
         self.status.as_ref()?.serving.as_ref()
+    }
+
+    pub fn is_flagged(&self) -> bool {
+        self.serving().is_some_and(|it| it.state.is_trouble())
     }
 
     /// Like [`Self::serving`], but a Site without a verdict is `Unknown`.

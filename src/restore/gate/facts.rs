@@ -6,6 +6,23 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::kinds::{SiteSpec, Time};
 
+const RELEASE_LABEL: &str = "app.kubernetes.io/instance";
+
+/// Whether two workloads are members of one system. Charts give a primary and its replicas one governing
+/// Service, or else the same image within one release.
+pub fn are_members(one: &Outline, other: &Outline) -> bool {
+    let [own_release, other_release] = [one, other].map(|it| it.labels.get(RELEASE_LABEL));
+    let is_one_program =
+        own_release.is_some() && own_release == other_release && one.image == other.image;
+    let sets = one.set.as_ref().zip(other.set.as_ref());
+    let is_one_system = sets
+        .is_some_and(|(a, b)| is_one_program || !a.service.is_empty() && a.service == b.service);
+
+    one.key == other.key
+        || one.owner.is_some() && one.owner == other.owner
+        || one.key.namespace == other.key.namespace && is_one_system
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Tenant(pub BTreeMap<ObjectKey, Outline>);
 

@@ -9,8 +9,8 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::cluster::objects::readiness::readiness;
 use crate::kinds::{ClaimResult, ClaimSource, Command, Reason, RestoreFailure, Time};
-use crate::restore::gate::decide::are_members;
-use crate::restore::gate::facts::Tenant;
+
+use crate::restore::gate::facts::{Tenant, are_members};
 use crate::restore::job::failure;
 
 pub struct Facts {

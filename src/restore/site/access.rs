@@ -16,7 +16,7 @@ use crate::restore::action::rules::Sites;
 use crate::restore::archive::access::{Access, Last, SLACK_SECONDS, is_access, last};
 use crate::restore::archive::grants;
 use crate::restore::job::{Earlier, Job};
-use crate::restore::plan::reads::Answer;
+
 use crate::restore::undo::changes::state::Workload;
 use crate::store::{RawEntry, journal};
 
@@ -32,7 +32,7 @@ impl RestoreContext {
         job: &Job,
         earlier: &[Earlier],
         since: Time,
-    ) -> Answer<Access> {
+    ) -> Result<Access, Interrupted> {
         let mut access = Access::default();
         if !job.is_site() || self.is_partial() {
             return Ok(access);
@@ -117,7 +117,7 @@ impl RestoreContext {
         job: &Job,
         archives: &mut Archives,
         since: Time,
-    ) -> Answer<Vec<Version>> {
+    ) -> Result<Vec<Version>, Interrupted> {
         let unavailable = |error| Interrupted::unreadable(job, &error);
         // A revocation in this cluster may be seconds old.
         if self.rules.sites == Sites::Named && self.store.check_writable().is_ok() {
@@ -158,7 +158,7 @@ impl RestoreContext {
         job: &Job,
         earlier: &[Earlier],
         wanted: &BTreeSet<&ObjectKey>,
-    ) -> Answer<(Vec<RawEntry>, Vec<Workload>)> {
+    ) -> Result<(Vec<RawEntry>, Vec<Workload>), Interrupted> {
         let mut saved = vec![];
         let mut workloads = vec![];
         let mut reader = self.read(job, earlier).await?;
@@ -172,7 +172,11 @@ impl RestoreContext {
     }
 
     /// Returns nothing for a change whose result the journal lacks.
-    async fn state_of(&self, archives: &Archives, last: Option<Last<'_>>) -> Answer<Option<Value>> {
+    async fn state_of(
+        &self,
+        archives: &Archives,
+        last: Option<Last<'_>>,
+    ) -> Result<Option<Value>, Interrupted> {
         let Some(Last { event, .. }) = last else { return Ok(None) };
         let (object, details) = archives.load_event(&self.store, event).await?;
         Ok(if event.is_change() { details.version_after(object) } else { Some(object) })

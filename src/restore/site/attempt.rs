@@ -16,7 +16,7 @@ use crate::restore::job::{Job, failure};
 use crate::restore::objects::LiveObject;
 use crate::restore::volume::facts::Stop;
 use crate::restore::volume::fills::Fills;
-use crate::restore::waves::Watch;
+use crate::restore::waves::watch::Watch;
 use crate::store::StoreError;
 
 /// How long to wait for workloads to become ready, for a create to succeed, or for a deletion to

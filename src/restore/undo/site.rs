@@ -11,7 +11,7 @@ use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
 use super::notices::{self, Remedy, SiteGaps};
 use super::replayed::Uncertain;
-use super::unflagged::is_flagged;
+
 use super::{changes, failures, observe, other_entries};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
@@ -247,7 +247,7 @@ impl<'a> SiteUndo<'a> {
         Ok(Part {
             has_changes: self.journal.has(Origin::Change, &period),
             since: self.since,
-            may_need_consent: has_work && may_change && !is_flagged(&self.site),
+            may_need_consent: has_work && may_change && !self.site.is_flagged(),
             outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),

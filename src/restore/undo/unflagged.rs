@@ -24,10 +24,6 @@ const MAX_LINES: usize = 5;
 const MAX_NAMED: usize = 3;
 const MAX_LINE_BYTES: usize = 300;
 
-pub fn is_flagged(site: &Site) -> bool {
-    site.serving().is_some_and(|it| it.state.is_trouble())
-}
-
 /// Takes the names of Sites that were not flagged a moment ago, and returns those that still are not.
 pub async fn find(
     undo: &Undo<'_>,
@@ -42,7 +38,7 @@ pub async fn find(
     ctx.tenants.settled().await;
     let api = Api::<Site>::all(ctx.client.clone());
     let sites = by_name(&api, names, "Sites").await.map_err(unavailable)?;
-    let sites = Vec::from_iter(sites.iter().filter(|it| !is_flagged(it)));
+    let sites = Vec::from_iter(sites.iter().filter(|it| !it.is_flagged()));
 
     let since = Some(undo.source.since_time);
     let found = Box::pin(read(undo, &sites, since, Purpose::List { until: ctx.now() })).await?;

@@ -6,8 +6,8 @@
 pub mod decide;
 mod put_back;
 pub mod turns;
+pub mod watch;
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kube::Api;
@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use self::decide::{Trouble, trouble, watch_seconds};
 use self::turns::Turn;
+use self::watch::{Ended, Watch};
 use super::archive::Plan;
 use super::job::{Job, MAX_MESSAGE_BYTES};
 use super::plan::reads::Answer;
@@ -26,36 +27,13 @@ use super::site::attempt::{Attempt, AttemptProgress, Interrupted, Stage};
 use super::site::context::RestoreContext;
 use super::site::swapped;
 use crate::kinds::format::displayed;
-use crate::kinds::{
-    CausedOutage, HealthState, Reason, Restore, RestoreFailure, Site, VerifiedSite, WatchedTenant,
-};
+use crate::kinds::{CausedOutage, HealthState, Reason, Restore, Site, WatchedTenant};
 
 /// A Site that waits for its wave is planned again after this time, because it may be down by then.
 const REPLAN_AFTER: Duration = Duration::from_secs(30);
 
 /// The Restore's status has this many Services of each watched tenant.
 const MAX_SERVICES: usize = 20;
-
-/// What one Site remembers about its wave between attempts.
-#[derive(Clone, Debug, Default)]
-pub struct Watch {
-    /// When it was last found to need a turn.
-    awaits_turn: Option<Instant>,
-    /// Whether the Restore's status has the tenant.
-    pub is_stored: bool,
-    written: Option<Instant>,
-    troubled: BTreeMap<Duration, Instant>,
-    /// The result of its recovery, which stands once the tenant has passed.
-    pub ended: Option<Box<Ended>>,
-    /// Why some of its values could not be put back.
-    not_put_back: Vec<RestoreFailure>,
-}
-
-#[derive(Clone, Debug)]
-pub struct Ended {
-    pub result: Result<VerifiedSite, Vec<RestoreFailure>>,
-    pub notices: Vec<RestoreFailure>,
-}
 
 fn awaiting_turn() -> Interrupted {
     Interrupted::waiting(Reason::AwaitingWave, "waiting until the changed tenants serve again")

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use kube::Api;
 use serde_json::Value;
 
-use super::Watch;
 use super::decide::trouble;
+use super::watch::Watch;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;

@@ -3,8 +3,6 @@
 pub mod service;
 mod volumes;
 
-pub use self::volumes::are_members;
-
 use std::collections::BTreeSet;
 
 use super::facts::{Proposal, Tenant};

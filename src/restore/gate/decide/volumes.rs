@@ -3,12 +3,11 @@
 use super::Outlook;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
-use crate::restore::gate::facts::{Consent, Stuck, Swap, Tenant};
+use crate::restore::gate::facts::{Consent, Stuck, Swap, Tenant, are_members};
 use crate::restore::gate::harm::Harm;
 
 /// A new member that has run this long beside an old one may have copied its data.
 const REBUILD_SECONDS: i64 = 60;
-const RELEASE_LABEL: &str = "app.kubernetes.io/instance";
 
 /// Returns whether Kubernetes may delete a PVC of this StatefulSet, and whether it must.
 fn fate(tenant: &Tenant, key: &ObjectKey, claim: &ObjectKey) -> [bool; 2] {
@@ -25,21 +24,6 @@ fn fate(tenant: &Tenant, key: &ObjectKey, claim: &ObjectKey) -> [bool; 2] {
     let fewest = scalers().map(|it| it.replicas).fold(set.replicas, i64::min);
     let most = scalers().map(|it| it.max_replicas).fold(set.replicas, i64::min);
     [fewest, most].map(|replicas| !Outline { replicas, ..set.clone() }.runs_on(claim))
-}
-
-/// Whether two workloads are members of one system. Charts give a primary and its replicas one governing
-/// Service, or else the same image within one release.
-pub fn are_members(one: &Outline, other: &Outline) -> bool {
-    let [own_release, other_release] = [one, other].map(|it| it.labels.get(RELEASE_LABEL));
-    let is_one_program =
-        own_release.is_some() && own_release == other_release && one.image == other.image;
-    let sets = one.set.as_ref().zip(other.set.as_ref());
-    let is_one_system = sets
-        .is_some_and(|(a, b)| is_one_program || !a.service.is_empty() && a.service == b.service);
-
-    one.key == other.key
-        || one.owner.is_some() && one.owner == other.owner
-        || one.key.namespace == other.key.namespace && is_one_system
 }
 
 impl Outlook<'_> {

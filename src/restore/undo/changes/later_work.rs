@@ -86,6 +86,6 @@ fn in_force<'a>(facts: &Facts<'_>, writes: &[Write<'a>]) -> Option<&'a Version> 
         }
     }
 
-    let writers = in_force.into_iter().map(|it| it.0);
-    writers.filter(|it| !it.is_by_reprieve() && !facts.is_selected(it)).last()
+    let mut writers = in_force.into_iter().map(|it| it.0);
+    writers.rfind(|it| !it.is_by_reprieve() && !facts.is_selected(it))
 }

@@ -47,19 +47,19 @@ async fn a_plan_has_all_that_a_run_writes_and_all_that_stops_it() {
     office.kubectl("wait --for=condition=Established crd/applications.argoproj.io");
     office.admin.set_up(SYNCED);
     office.set("gone", "saved");
-    office.kubectl("create rolebinding contractor -n acme --clusterrole=edit --user=mallory");
+    office.set("retired", "saved");
     back_up(&office.admin, "good", "acme");
 
-    // Somebody revokes an access while the plan is being reviewed.
+    // Somebody deletes another object while the plan is being reviewed.
     office.kubectl("delete configmap gone -n acme");
     let mut manifest = restore("confirmed", &json!({"sites": {"ids": ["site-1"]}}));
     let mut plan = office.json("oncall", "restore site site-1 --dry-run");
     manifest["spec"]["confirmPlan"] = plan["report"]["digest"].take();
-    office.kubectl("delete rolebinding contractor -n acme");
+    office.kubectl("delete configmap retired -n acme");
     office.user("oncall").create(&manifest).expect_ok();
-    let expected = ["False", "RoleBinding", "contractor"];
+    let expected = ["False", "ConfigMap", "retired"];
     expect_condition(&ended(&office.admin, "confirmed"), "Succeeded", &expected);
-    assert!(!office.has("rolebinding contractor -n acme") && !office.has("configmap gone -n acme"));
+    assert!(!office.has("configmap retired -n acme") && !office.has("configmap gone -n acme"));
 
     // The Site's ServiceAccount removes what was added, and may not delete a quota.
     let id =

@@ -29,6 +29,12 @@ async fn start() -> Option<Stage> {
     Some(stage)
 }
 
+fn declare_replicas(stage: &Stage) {
+    let declared = json!([{"group": "apps", "kind": "StatefulSet", "matchLabels": {"app": "db"}, "replicated": true}]);
+    stage
+        .patch("deletionpolicy/default", &json!({"spec": {"statefulKinds": declared}}).to_string());
+}
+
 /// Returns the rows of a statement, if the server has acknowledged it.
 fn sql(stage: &Stage, statement: &str) -> Option<Rows> {
     let result =
@@ -122,19 +128,11 @@ async fn patroni_with_endpoints_is_inspected_held_and_rebuilt() {
         tenant.kubectl(&format!("delete pod {}", instance("leader")))
     });
 
-    let declared = json!([{"group": "apps", "kind": "StatefulSet", "matchLabels": {"app": "db"}, "replicated": true}]);
-    stage
-        .patch("deletionpolicy/default", &json!({"spec": {"statefulKinds": declared}}).to_string());
+    declare_replicas(stage);
     tenant.raises_no_alarm("rebuild", || {
         tenant.kubectl(&format!("delete pvc/data-{0} pod/{0}", instance("sync_standby")))
     });
     tenant.is_hit_by_a_script(false);
-    stage.admin.kubectl("delete backup.reprieve.dev good").expect_ok();
-    tenant.is_rolled_back_with_a_replica_ahead(
-        &instance("sync_standby"),
-        &["filled by its primary"],
-        true,
-    );
     tenant.is_inspected();
 }
 
@@ -143,4 +141,21 @@ async fn patroni_with_endpoints_is_inspected_held_and_rebuilt() {
 async fn patroni_gets_its_state_despite_crashes() {
     let Some(stage) = &start().await else { return };
     survives_crashes(stage, Patroni::ConfigMaps).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all controllers"]
+async fn a_described_standby_is_filled_by_its_primary() {
+    let Some(stage) = &start().await else { return };
+    install_chart(stage).await;
+    declare_replicas(stage);
+    let tenant = Tenant::create(stage, Patroni::ConfigMaps);
+    let standby = text(&tenant.program.roles(stage)["sync_standby"]).to_owned();
+    let saved = tenant.acknowledged();
+
+    tenant.is_rolled_back_with_a_replica_ahead(&standby, &[], true);
+
+    stage.lose_namespaces(&["acme"]);
+    tenant.reprieve("restore backup/good --from=snapshot --yes", 0, &["fills from the primary"]);
+    tenant.expect_serving("a restore", &saved);
 }
