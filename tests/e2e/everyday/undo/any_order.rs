@@ -87,8 +87,9 @@ async fn simultaneous_undos_have_their_own_entries() {
     names.iter().for_each(|name| office.set(name, "good"));
     let ids = names.map(|name| office.entry_for(|| office.set(name, "bad")));
 
-    for (name, id) in names.iter().zip(ids) {
-        office.run("oncall", &format!("undo {id} --yes --no-wait --name={name}"), 0, &[]);
+    let undos = ids.map(|id| format!("undo {id} {}", office.consent_to(&format!("undo {id}"))));
+    for (name, undo) in names.iter().zip(undos) {
+        office.run("oncall", &format!("{undo} --no-wait --name={name}"), 0, &[]);
     }
     office.kubectl("wait --for=condition=Succeeded restore/first restore/second");
 

@@ -19,6 +19,13 @@ impl Office {
         (status.code().expect("an exit code"), Vec::from_iter(text.split_whitespace()).join(" "))
     }
 
+    /// Returns the flag with which a script carries out this undo.
+    pub(super) fn consent_to(&self, undo: &str) -> String {
+        let (_, plan) = self.typed(&format!("{undo} --dry-run"));
+        let digest = plan.split_once("--confirm ").and_then(|it| it.1.split(' ').next());
+        digest.map_or("--yes".to_owned(), |it| format!("--confirm={it}"))
+    }
+
     fn image(&self, site: &str) -> String {
         let shop = self.admin.get(&format!("deployment shop -n {site}"));
         text(&shop["spec"]["template"]["spec"]["containers"][0]["image"]).to_owned()

@@ -32,7 +32,8 @@ fn fight_a_sync(office: &Office, before_undo: impl FnOnce(), named: &str) {
     // The quota keeps the undo waiting for its restart.
     office.kubectl("create quota pods -n acme --hard=pods=0");
     let generation = office.generation("acme");
-    office.run("oncall", &format!("undo {id} --yes --no-wait --name=fought"), 0, &[]);
+    let consent = office.consent_to(&format!("undo {id}"));
+    office.run("oncall", &format!("undo {id} {consent} --no-wait --name=fought"), 0, &[]);
     office.admin.wait_until("deployment shop -n acme", "its restart", |it| {
         it["metadata"]["generation"] != generation
     });

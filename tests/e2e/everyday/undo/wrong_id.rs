@@ -8,7 +8,7 @@ use super::churn::Tenant;
 use super::entries::{SHOP, command, undo_all};
 use super::routine::scale_out;
 use super::{Office, undo_from_now};
-use crate::support::checks::{elements, text};
+use crate::support::checks::{after_command, elements, text};
 
 const SITES: [&str; 2] = ["acme", "bolt"];
 
@@ -115,6 +115,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
         let consent = digest.map_or("--yes".to_owned(), |it| format!("--confirm={it}"));
         let line = format!("{} {consent} -owide --name=undo-{id}", command(entry));
         let (code, result) = office.typed(&line);
+        after_command(office.sandbox.dir());
         let is_put_back = result.contains("stopped serving");
         assert_eq!(code, if is_put_back { 3 } else { planned }, "{result}");
         eprintln!("{line}\n{result}");
