@@ -17,7 +17,8 @@ pub(super) fn command(entry: &Value) -> &str {
 /// Returns the undo that a failure advises.
 #[track_caller]
 pub(super) fn advised_undo(output: &str) -> String {
-    let ids = output.split('`').find_map(|it| it.strip_prefix("kubectl reprieve undo "));
+    let mut parts = output.split('`').chain(output.lines().map(str::trim_start));
+    let ids = parts.find_map(|it| it.strip_prefix("kubectl reprieve undo "));
     format!("undo {} --yes", ids.expect(output))
 }
 

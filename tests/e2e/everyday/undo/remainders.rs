@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::entries::advised_undo;
 use crate::everyday::Office;
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::user::expect_condition;
@@ -46,7 +47,8 @@ fn fight_a_sync(office: &Office, before_undo: impl FnOnce(), named: &str) {
         &["False", "data.DB_HOST", named],
     );
     assert_eq!(office.entry(&id)["undone"], "None");
-    office.undo(&id, 0, &[]);
+    let output = office.undo(&id, 3, &["written the same value again"]);
+    office.run("oncall", &advised_undo(&output), 0, &[]);
     assert_eq!(office.setting("acme", "DB_HOST"), "db.production");
 }
 

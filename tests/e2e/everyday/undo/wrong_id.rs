@@ -95,6 +95,8 @@ impl Office {
 #[ignore = "cargo test-all workflows"]
 async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     let Some(office) = Office::with_shops(&SITES).await else { return };
+    // Only its route tells a shop from a preview.
+    SITES.iter().for_each(|it| _ = office.route(it, &format!("{it}.example.com"), "shop"));
     let period = undo_from_now();
     let harmless = office.ordinary_week();
     let disks = SITES.map(|it| office.disks_in_service(it));
@@ -136,12 +138,8 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     }
     assert!(harmless.iter().all(|it| passed.contains(it)), "{harmless:?}");
 
-    office.run(
-        "oncall",
-        &format!("{period} --changes --remove-added --dry-run"),
-        3,
-        &["This plan stops or restarts"],
-    );
+    let (_, plan) = office.typed(&format!("{period} --changes --remove-added --dry-run"));
+    assert!(plan.contains("This plan stops or restarts"), "{plan}");
     office.run("oncall", "restore all --yes", 3, &["nothing was changed"]);
     assert_eq!((SITES.map(|it| office.disks_in_service(it)), office.manifests()), (disks, start));
 }
