@@ -48,7 +48,6 @@ fn are_alike(
 pub fn find(
     verdicts: &BTreeMap<String, Verdict>,
     entries: &[Entry],
-
     names_sites: bool,
 ) -> Vec<Accident> {
     let mut companions: HashMap<EntryId, Vec<EntryId>> = HashMap::new();
@@ -114,7 +113,6 @@ pub fn find(
 fn describe(
     entries: &[&Entry],
     verdicts: &BTreeMap<String, Verdict>,
-
     names_sites: bool,
 ) -> Option<Accident> {
     let state = |part: &Part| verdicts.get(&part.site.name).map(|it| it.serving.state);

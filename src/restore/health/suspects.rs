@@ -7,8 +7,11 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::journal::timeline::event::Event;
 use crate::kinds::{Reach, Time, TimelineAction as Action};
+use crate::restore::gate::decide::judge;
 use crate::restore::gate::decide::service::selects;
+use crate::restore::gate::facts::Proposal;
 use crate::restore::serving::facts::{Problem, Symptom};
+use crate::restore::timeline::describe::is_destructive;
 
 /// A tenant that has served for this long after an event was not hurt by it, unless its symptom says so.
 const LEAD_SECONDS: i64 = 300;
@@ -78,7 +81,11 @@ impl<'f, 'a> Search<'f, 'a> {
             // A Restore that began during the trouble has tried to end it.
             let is_repair = it.event.writer.is_reprieve() && it.part.first().time > since;
             let is_refused = facts.refusals.contains_key(&it.part.first().hash);
-            !it.event.is_undone && !it.event.is_routine && !is_repair && !is_refused
+            !it.event.is_undone
+                && !it.event.is_routine
+                && !is_repair
+                && !is_refused
+                && !is_onboarding(facts, it)
         };
         let mut candidates = Vec::from_iter(facts.events().filter(is_candidate));
         candidates.sort_by_key(|it| (it.event.time, it.event.position));
@@ -258,4 +265,18 @@ impl<'f, 'a> Search<'f, 'a> {
         });
         concerned.flat_map(|it| it.uses.iter().chain(&it.owner).chain([&it.key])).collect()
     }
+}
+
+/// Whether an entry has only added things, and among them a workload and something that the tenant offers.
+fn is_onboarding(facts: &Facts<'_>, open: &Open<'_>) -> bool {
+    let added =
+        || open.part.events.iter().filter(|it| it.action == Action::Added).map(|it| &it.key);
+    let is_workload = |key| facts.tenant.0.get(key).is_some_and(|it| it.role == Role::Workload);
+    if open.event.action != Action::Added || !added().any(is_workload) || is_destructive(open.entry)
+    {
+        return false;
+    }
+
+    let removal = Proposal { removals: added().cloned().collect(), ..Proposal::default() };
+    judge(facts.tenant, &removal).is_ok_and(|it| it.takes_away.is_some())
 }

@@ -61,7 +61,6 @@ impl<'a> History<'a> {
                     };
                     proposal.swaps.extend((!event.writer.is_reprieve()).then_some((key, swap)));
                 }
-
                 Action::Deleted | Action::Changed => {
                     proposal.writes.insert(key, self.target(event, live, tenant));
                 }

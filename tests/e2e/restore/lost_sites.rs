@@ -303,8 +303,11 @@ fn expect_no_deletes(stage: &TestCluster) {
         let event: Value = serde_json::from_str(line).expect("one JSON event per line");
         let dry = event["requestURI"].as_str().is_some_and(|uri| uri.contains("dryRun="))
             || !event["requestObject"]["dryRun"].is_null();
+        // The guard's probe is a dry run too, but the log lacks the body of a request that RBAC refuses.
+        let is_probe =
+            event["objectRef"]["name"] == "reprieve-app" && event["responseStatus"]["code"] == 403;
         let verb = event["verb"].as_str().unwrap_or_default();
-        if event["user"]["username"] == names::OPERATOR_USER && !dry {
+        if event["user"]["username"] == names::OPERATOR_USER && !dry && !is_probe {
             all += 1;
             if verb.starts_with("delete") && event["objectRef"]["resource"] != "backups" {
                 deletes.push(line.to_owned());
