@@ -2398,6 +2398,13 @@ spec:
                             True if it had damage already, so that only an outage counts against the
                             recovery.
                           type: boolean
+                        entrances:
+                          description: >-
+                            The Services that the recovery removes, although the tenant has no older one
+                            for requests.
+                          items:
+                            type: string
+                          type: array
                         outage:
                           description: Set if it has stopped serving. No further serving tenant is changed then.
                           nullable: true

@@ -20,6 +20,8 @@ use crate::store::Entry;
 
 /// The type of the Secrets in which Helm records the revisions of a release.
 pub const HELM_RELEASE: &str = "helm.sh/release.v1";
+/// Deletions that are this close come from one script.
+pub const SCRIPT_SECONDS: i64 = 10;
 
 /// Where a version comes from. An earlier one knows more about the same object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -114,16 +114,16 @@ conditions! {
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
-            BackingUp DryRun DryRunFailed VolumeRestored PlanChanged TenantDown AwaitingWave;
+            BackingUp DryRun DryRunFailed VolumeRestored PlanChanged TenantDown AwaitingWave ReplicasMayDiverge SavedSeparately;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown AwaitingWave;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown AwaitingWave ReplicasMayDiverge SavedSeparately;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp AwaitingWave;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
-            ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted PlanChanged TenantDown;
+            ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted PlanChanged TenantDown ReplicasMayDiverge SavedSeparately;
         Reconciled: ReconcileFailed;
     }
     "RestoreDrill" {

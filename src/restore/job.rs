@@ -34,6 +34,9 @@ pub struct Job {
 pub struct FollowUp {
     /// The added objects to delete, each with its fingerprint.
     pub removals: BTreeMap<ObjectKey, String>,
+    /// When the first of the Services among them was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub services_added: Option<Time>,
     /// The Secrets and ConfigMaps that are right again, each with the period of its bad value.
     pub repaired: BTreeMap<ObjectKey, (Time, Time)>,
     /// The fields that go back in the objects that are created again.

@@ -32,6 +32,9 @@ pub struct WatchedTenant {
     /// The Services that had a ready endpoint, and must keep one. Empty if it had damage already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
+    /// The Services that the recovery removes, although the tenant has no older one for requests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entrances: Vec<String>,
     /// Set if it has stopped serving. No further serving tenant is changed then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<CausedOutage>,

@@ -9,6 +9,7 @@ pub struct Rules {
     pub differing: Differing,
     /// Applies to a differing object in a namespace that was lost.
     pub on_conflict: OnConflict,
+    pub accepts_loss: bool,
 }
 
 /// What the archive of a job contains.
@@ -55,7 +56,13 @@ impl Rules {
         };
         let sites = if spec.source.store.is_some() { Sites::Lost } else { Sites::Named };
 
-        Self { archive, sites, differing, on_conflict: spec.on_conflict }
+        Self {
+            archive,
+            sites,
+            differing,
+            on_conflict: spec.on_conflict,
+            accepts_loss: spec.accept_data_loss,
+        }
     }
 
     pub fn has_backup(&self) -> bool {

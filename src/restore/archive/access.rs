@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
-use crate::journal::facts::{Origin, Version};
+use crate::journal::facts::{Origin, SCRIPT_SECONDS, Version};
 use crate::store::RawEntry;
 
 /// The objects of a deleted namespace go within this time.
 const EMPTYING_SECONDS: i64 = 120;
 /// The journal sees an event a moment after it has happened.
 pub const SLACK_SECONDS: i64 = 2;
-/// Deletions that are this close come from one script.
-const SCRIPT_SECONDS: i64 = 10;
 
 /// What has happened to the permissions and keys since the backup.
 #[derive(Clone, Debug, Default)]

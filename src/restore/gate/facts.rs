@@ -59,9 +59,15 @@ pub struct Proposal {
     /// The objects that are created or overwritten, as they will be.
     pub writes: BTreeMap<ObjectKey, Option<Outline>>,
     pub removals: BTreeSet<ObjectKey>,
+    /// When the first of the removed Services was added.
+    pub services_added: Option<Time>,
     pub restarts: BTreeSet<ObjectKey>,
     /// The PVCs whose workloads stop.
     pub swaps: BTreeMap<ObjectKey, Swap>,
+    /// The missing PVCs that get earlier data.
+    pub missing: BTreeSet<ObjectKey>,
+    /// Whether they may do so beside members that have gone on.
+    pub accepts_outdated: bool,
     /// The PVCs that another step of the same recovery takes back.
     pub returning: BTreeSet<ObjectKey>,
     pub consent: Consent,
@@ -75,6 +81,7 @@ impl Proposal {
     pub fn needs_tenant(&self) -> bool {
         !self.removals.is_empty()
             || !self.restarts.is_empty()
+            || !self.missing.is_empty()
             || self.writes.values().any(Option::is_some)
     }
 }

@@ -29,6 +29,10 @@ pub enum Harm {
         newer: Vec<ObjectKey>,
         replaced: Vec<ObjectKey>,
     },
+    OutdatedMember {
+        claim: ObjectKey,
+        newer: Vec<ObjectKey>,
+    },
     Rebuilt {
         claim: ObjectKey,
         replaced: Vec<ObjectKey>,
@@ -90,11 +94,13 @@ impl Harm {
                 "{site} would lose the terminating PVC {} as soon as its Pods stop",
                 names(claims)
             ),
-            Self::MixesVolumes { claim, newer, .. } => format!(
-                "PVC {} of {site} would go back, while {} of the same workload would keep newer data, which an outdated member can overwrite",
-                claim.claim_name(),
-                names(newer)
-            ),
+            Self::MixesVolumes { claim, newer, .. } | Self::OutdatedMember { claim, newer } => {
+                format!(
+                    "PVC {} of {site} would go back, while {} of the same workload would keep newer data, which an outdated member can overwrite",
+                    claim.claim_name(),
+                    names(newer)
+                )
+            }
             Self::Rebuilt { claim, .. } => format!(
                 "the members beside PVC {} of {site} were rebuilt one after another, so their earlier volumes are from different times",
                 claim.claim_name()
@@ -153,6 +159,9 @@ impl Harm {
                     |it| format!("run `{it}`")
                 )
             ),
+            Self::OutdatedMember { .. } => {
+                "If another member has taken over, deploy this one empty, so that it copies that data. To go back anyway, after the other volumes are saved, add --accept-data-loss".to_owned()
+            }
             Self::CannotStop { pod: StuckPod { cause: Stuck::OnNode(_), .. }, .. } => {
                 "Try again when that node is ready or deleted".to_owned()
             }

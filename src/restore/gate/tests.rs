@@ -117,3 +117,45 @@ fn the_service_of_an_argo_rollout_is_missed() {
     let removal = Proposal { removals: [service.key.clone()].into(), ..Proposal::default() };
     assert!(judge(&Tenant::of([pod, service]), &removal).unwrap().takes_away.is_some());
 }
+
+#[test]
+fn a_missing_member_returns_beside_a_running_one_only_with_consent() {
+    let [primary, replica]: [ObjectKey; 2] =
+        ["primary", "replica"].map(|it| format!("StatefulSet.apps/acme/{it}").parse().unwrap());
+    let mut tenant = tenant();
+    tenant.0.remove(&claim("primary"));
+    let writes = [(primary.clone(), tenant.0.remove(&primary))].into();
+    let proposal = Proposal { writes, missing: [claim("primary")].into(), ..Proposal::default() };
+    assert!(judge(&tenant, &proposal).unwrap().saves.is_empty());
+
+    tenant.0.get_mut(&replica).unwrap().has_ready_pod = true;
+    assert!(matches!(*judge(&tenant, &proposal).unwrap_err(), Harm::OutdatedMember { .. }));
+    let accepted = Proposal { accepts_outdated: true, ..proposal.clone() };
+    assert_eq!(judge(&tenant, &accepted).unwrap().saves, [claim("replica")].into());
+    let together = Proposal { returning: [claim("replica")].into(), ..proposal };
+    assert!(judge(&tenant, &together).unwrap().saves.is_empty());
+}
+
+#[test]
+fn a_removed_service_is_missed_unless_an_older_entrance_remains() {
+    let release = |(name, kind, second): (&str, &str, i64)| {
+        let labels = json!({"app": name});
+        let workload = json!({"spec": {"template": {"metadata": {"labels": labels}}}});
+        let service =
+            json!({"metadata": {"creationTimestamp": at(second)}, "spec": {"selector": labels}});
+        [
+            outline(&format!("{kind}.apps/acme/{name}"), &workload),
+            outline(&format!("Service/acme/{name}"), &service),
+        ]
+    };
+    let all =
+        [("db", "StatefulSet", 0), ("shop", "Deployment", 100), ("preview", "Deployment", 200)];
+    let tenant = Tenant::of(all.into_iter().flat_map(release));
+
+    for (removed, is_missed) in [(all[1], true), (all[2], false)] {
+        let removals = release(removed).map(|it| it.key).into();
+        let proposal =
+            Proposal { removals, services_added: Some(at(removed.2)), ..Proposal::default() };
+        assert_eq!(judge(&tenant, &proposal).unwrap().entrances.len(), usize::from(is_missed));
+    }
+}

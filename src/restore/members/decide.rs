@@ -8,10 +8,13 @@ use crate::cluster::objects::disks::members::is_labelled_primary;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::cluster::objects::readiness::readiness;
+use crate::kinds::format::listed;
 use crate::kinds::{ClaimResult, ClaimSource, Command, Reason, RestoreFailure, Time};
 
 use crate::restore::gate::facts::{Tenant, are_members};
 use crate::restore::job::failure;
+
+const MAX_NAMED: usize = 5;
 
 pub struct Facts {
     pub site: String,
@@ -42,7 +45,7 @@ impl Disk {
         }
     }
 
-    fn saved(&self) -> Option<&ClaimResult> {
+    pub fn saved(&self) -> Option<&ClaimResult> {
         self.result.as_ref().filter(|it| it.source.is_saved())
     }
 
@@ -79,6 +82,22 @@ impl Member<'_> {
         self.disks.iter().find_map(|it| it.1.saved())
     }
 
+    /// Reports a member whose own PVCs, such as its data and its log, were saved one after another while it wrote.
+    fn torn(&self, site: &str) -> Option<RestoreFailure> {
+        let in_use = self.disks.iter().filter(|it| it.1.saved().is_some_and(|it| it.in_use));
+        let names = Vec::from_iter(in_use.map(|it| it.0.name.clone()));
+        if names.len() < 2 {
+            return None;
+        }
+
+        let why = format!(
+            "has the PVCs {}, which were saved in use and one after another, so they may not fit each other. \
+             Check its data. If they need not fit, add --accept-data-loss the next time",
+            listed(&names, MAX_NAMED)
+        );
+        Some(failure(site, Some(self.key.to_string()), Reason::SavedSeparately, why))
+    }
+
     fn is_fellow_of(&self, other: &Self) -> bool {
         are_members(self.workload, other.workload) && self.workload.image == other.workload.image
     }
@@ -111,7 +130,12 @@ pub fn to_rebuild(facts: &Facts) -> Vec<RestoreFailure> {
         let first = left.remove(0);
         let mut group = Vec::from_iter(left.extract_if(.., |it| it.is_fellow_of(&first)));
         group.insert(0, first);
-        failures.extend(of_group(facts, &group));
+        let rebuilds = of_group(facts, &group);
+        let stays = |it: &&Member<'_>| {
+            rebuilds.iter().all(|of| of.command.is_none() || of.object != Some(it.key.to_string()))
+        };
+        let torn = Vec::from_iter(group.iter().filter(stays).filter_map(|it| it.torn(&facts.site)));
+        failures.extend(rebuilds.into_iter().chain(torn));
     }
     failures
 }

@@ -4,7 +4,7 @@ mod decide;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt;
 use serde_json::Value;
@@ -17,6 +17,8 @@ use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::{RestoreFailure, Site, Time};
 
+/// How long a recovery waits for members that will need a rebuild anyway.
+pub const START_SECONDS: i64 = 120;
 /// A restore can be repeated for this long, which must not turn its failure into a success.
 const REPEAT_SECONDS: i64 = 86_400;
 
@@ -28,7 +30,7 @@ pub enum Recovery {
     Other,
 }
 
-/// Returns a failure with a command for each member that must be rebuilt. The recovery began at `start`.
+/// Returns a failure for each member that must be rebuilt or checked. The recovery began at `start`.
 pub async fn to_rebuild(
     ctx: &Context,
     site: &Site,
@@ -44,6 +46,11 @@ pub async fn to_rebuild(
     let read = |live: Value| Some((ObjectKey::of(&live)?, Disk::of(&live, start, earliest)));
     let disks = in_namespaces(&ctx.client, &kind, &namespaces, read).await.map_err(failed)?;
 
+    let disks = BTreeMap::from_iter(disks.into_iter().flatten());
+    if disks.values().all(|it| it.saved().is_none()) {
+        return Ok(vec![]);
+    }
+
     let kind = api_kind("v1", "Pod", "pods", true);
     let read = |live: Value| Some((ObjectKey::of(&live)?, Pod::of(&live)));
     let pods = in_namespaces(&ctx.client, &kind, &namespaces, read).await.map_err(failed)?;
@@ -51,7 +58,7 @@ pub async fn to_rebuild(
     let facts = Facts {
         site: site.name_any(),
         tenant: tenant(ctx, site, &[]).await?,
-        disks: disks.into_iter().flatten().collect(),
+        disks,
         pods: pods.into_iter().flatten().collect(),
         names_claims: recovery == Recovery::Rollback,
     };

@@ -32,16 +32,24 @@ fn claim(state: &str) -> Value {
 
 /// Takes the state of each member of one StatefulSet, and returns the ordinals to rebuild.
 fn rebuilt(states: &[&str]) -> String {
+    let failures = to_rebuild(&facts(states, &["data"]));
+    failures.iter().filter_map(|it| it.command.as_ref()?.chars().last()).collect()
+}
+
+fn facts(states: &[&str], templates: &[&str]) -> Facts {
+    let manifests = Vec::from_iter(templates.iter().map(|it| json!({"metadata": {"name": it}})));
     let key = |text: String| text.parse::<ObjectKey>().unwrap();
-    let set = json!({"spec": {"replicas": states.len(), "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}});
+    let set = json!({"spec": {"replicas": states.len(), "volumeClaimTemplates": manifests}});
     let mut outlines = Vec::from_iter(Outline::of(&key("StatefulSet.apps/a/db".to_owned()), &set));
     let (mut disks, mut pods) = (vec![], vec![]);
 
     for (ordinal, state) in states.iter().enumerate() {
-        let (name, live) =
-            (key(format!("PersistentVolumeClaim/a/data-db-{ordinal}")), claim(state));
-        outlines.extend(Outline::of(&name, &live));
-        disks.push((name, Disk::of(&live, at(START), at(BACKUP))));
+        for template in templates {
+            let name = key(format!("PersistentVolumeClaim/a/{template}-db-{ordinal}"));
+            let live = claim(state);
+            outlines.extend(Outline::of(&name, &live));
+            disks.push((name, Disk::of(&live, at(START), at(BACKUP))));
+        }
 
         let ready = if state.contains("stuck") { "False" } else { "True" };
         let pod = json!({
@@ -52,14 +60,13 @@ fn rebuilt(states: &[&str]) -> String {
         pods.push((key(format!("Pod/a/db-{ordinal}")), Pod::of(&pod)));
     }
 
-    let facts = Facts {
+    Facts {
         site: "acme".to_owned(),
         tenant: Tenant::of(outlines),
         disks: disks.into_iter().collect(),
         pods: pods.into_iter().collect(),
         names_claims: false,
-    };
-    to_rebuild(&facts).iter().filter_map(|it| it.command.as_ref()?.chars().last()).collect()
+    }
 }
 
 #[test]
@@ -87,5 +94,17 @@ fn members_that_cannot_disagree_are_left_alone() {
         &["older snapshot", "older snapshot"],
     ] {
         assert_eq!(rebuilt(states), "", "{states:?}");
+    }
+}
+
+#[test]
+fn the_member_that_stays_is_not_verified_if_its_data_and_log_were_saved_in_use() {
+    for (states, expected) in [
+        (&["snapshot"][..], &["SavedSeparately"][..]),
+        (&["stopped snapshot"], &[]),
+        (&["snapshot", "snapshot"], &["ReplicasMayDiverge", "SavedSeparately"]),
+    ] {
+        let failures = to_rebuild(&facts(states, &["data", "wal"]));
+        assert_eq!(Vec::from_iter(failures.iter().map(|it| it.reason.as_str())), expected);
     }
 }

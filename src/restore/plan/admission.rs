@@ -1,19 +1,21 @@
 //! Takes a plan through the gate, and says whether its tenant needs its own consent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::Planner;
 use super::reads::Answer;
-use super::value::SitePlan;
+use super::value::{SitePlan, State, Step};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::kinds::Reason;
 use crate::kinds::format::shell_word;
 use crate::restore::action::Action;
+use crate::restore::archive::plan::is_named;
 use crate::restore::gate::decide::{Permit, judge};
 use crate::restore::gate::facts::{ForeignAddress, Proposal, Tenant};
 use crate::restore::gate::harm::{Harm, Naming};
 use crate::restore::site::attempt::Interrupted;
+use crate::restore::site::swapped::has_swapped;
 
 impl Planner<'_> {
     /// Returns nothing if it has left a harmful object out, so that the rest must be planned again.
@@ -22,7 +24,11 @@ impl Planner<'_> {
         planned: &mut SitePlan,
         outlines: &BTreeMap<ObjectKey, Outline>,
     ) -> Answer<Option<Permit>> {
-        let mut proposal = proposal(planned, outlines);
+        let mut proposal = proposal(planned, outlines, self.missing_members(planned));
+        proposal.returning.extend(self.returned_claims().cloned());
+        proposal.services_added = self.job.follow_up.services_added;
+        proposal.accepts_outdated = self.rules.accepts_loss
+            || proposal.missing.iter().all(|key| is_named(self.include, key));
         proposal.foreign_addresses = self.foreign_addresses(planned).await?;
         for it in &proposal.foreign_addresses {
             proposal.writes.entry(it.route.clone()).or_default();
@@ -41,9 +47,29 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns the missing PVCs that get data, if others could have newer data.
+    fn missing_members(&self, planned: &SitePlan) -> BTreeSet<ObjectKey> {
+        let is_member = |(key, step): &(&ObjectKey, &Step)| {
+            self.observed.beside_others.contains(key)
+                && matches!(step.action, Action::Create | Action::Swap(_))
+        };
+        planned.steps.iter().filter(is_member).map(|it| it.0.clone()).collect()
+    }
+
+    /// Returns the PVCs to which an earlier attempt has given their data.
+    fn returned_claims(&self) -> impl Iterator<Item = &ObjectKey> {
+        let claims = self.observed.seen.iter().filter(|(key, it)| key.is_pvc() && !it.is_deleting);
+        claims.filter(|(key, it)| it.is_ours || has_swapped(self.swaps, key)).map(|it| it.0)
+    }
+
     /// Fails the Site if no single object is to blame.
     fn leave_out(&self, planned: &mut SitePlan, harm: &Harm) -> Answer<()> {
         let mut why = harm.refusal(&self.job.site.name, Naming::Object, None);
+        if let Harm::OutdatedMember { claim, .. } = harm {
+            let refusal = Action::Refuse(Reason::WouldHarmTenant, why);
+            planned.steps.insert(claim.clone(), Step::new(refusal, State::Excluded));
+            return Ok(());
+        }
         let Some(key) = harm.object() else {
             return Err(Interrupted::failed(self.job, Reason::WouldHarmTenant, why));
         };
@@ -119,8 +145,13 @@ impl Planner<'_> {
 }
 
 /// A rollback puts its own swaps before the gate.
-fn proposal(planned: &SitePlan, outlines: &BTreeMap<ObjectKey, Outline>) -> Proposal {
+fn proposal(
+    planned: &SitePlan,
+    outlines: &BTreeMap<ObjectKey, Outline>,
+    missing: BTreeSet<ObjectKey>,
+) -> Proposal {
     let mut proposal = Proposal {
+        missing,
         removals: planned.with_action(Action::Remove).cloned().collect(),
         restarts: planned.restarted().cloned().collect(),
         dead_disks: planned.swap.dead_disks.clone(),

@@ -79,6 +79,25 @@ impl<'a> Live<'a> {
         self.writer.kind(&self.plan.item(key)?.api_version, key).ok()
     }
 
+    /// Returns the live and the archived workloads of the namespaces that have PVCs with data.
+    pub(super) async fn workloads_with_data(&self) -> Answer<&Vec<Workload>> {
+        let read = || async {
+            let claims = self.plan.items().filter(|(_, item)| item.data_name().is_some());
+            let mut all = vec![];
+            for namespace in BTreeSet::from_iter(claims.flat_map(|it| &it.0.namespace)) {
+                all.extend(workloads::list(&self.context.cluster, namespace).await?);
+            }
+            let mut entries = self.entries().await?;
+            while let Some(entry) = entries.next().await? {
+                if entry.key.group == "apps" {
+                    all.extend(Workload::of(&entry.object()));
+                }
+            }
+            Answer::Ok(all)
+        };
+        self.workloads.get_or_try_init(read).await
+    }
+
     async fn list_all(&self, namespaces: &BTreeSet<String>) -> Result<Vec<Neighbour>, String> {
         let cluster = &self.context.cluster;
         let served = cluster.kinds(KINDS_MAX_AGE).await.map_err(|it| it.to_string())?;
@@ -147,20 +166,7 @@ impl Reads for Live<'_> {
             return Ok(claims);
         }
 
-        let read = || async {
-            let mut all = vec![];
-            for namespace in BTreeSet::from_iter(claims.iter().flat_map(|it| &it.namespace)) {
-                all.extend(workloads::list(&self.context.cluster, namespace).await?);
-            }
-            let mut entries = self.entries().await?;
-            while let Some(entry) = entries.next().await? {
-                if entry.key.group == "apps" {
-                    all.extend(Workload::of(&entry.object()));
-                }
-            }
-            Answer::Ok(all)
-        };
-        let all = self.workloads.get_or_try_init(read).await?;
+        let all = self.workloads_with_data().await?;
         claims.retain(|claim| {
             all.iter().any(|it| it.has_claim(claim) && it.has_password(key, secret))
         });

@@ -9,6 +9,7 @@ pub mod planner;
 pub mod reads;
 mod removals;
 mod restarts;
+mod returning;
 pub mod swap;
 mod together;
 pub mod value;
@@ -80,6 +81,8 @@ pub async fn site(planner: &Planner<'_>) -> Answer<SitePlan> {
 
     planned.interrupts = permit.interrupts;
     planned.needs_consent = planner.needs_consent(&planned, &permit);
+    planned.saves = permit.saves.iter().map(|it| it.claim_name()).collect();
+    planned.entrances = permit.entrances;
     Ok(planned)
 }
 
@@ -106,6 +109,11 @@ impl Planner<'_> {
                 return Some(Step::new(Action::Refuse(reason, why.clone()), State::Excluded));
             }
             None => {}
+        }
+
+        if observed.state.contains_key(key) {
+            let what = "its state is saved, and goes back with its volumes".to_owned();
+            return Some(Step::new(Action::Swap(what), state));
         }
 
         match live {

@@ -103,6 +103,9 @@ impl Live<'_> {
             observed.purged = context.purged_apps(plan, &seen).await?;
         }
         observed.swap = Box::pin(swap::plan(self, &seen, swaps)).await?;
+        let missing = self.missing_with_data(&seen);
+        observed.beside_others = Box::pin(self.beside_others(&missing, &seen)).await?;
+        observed.state = Box::pin(self.state_of(site, &missing, &seen)).await?;
         Ok(Observed { seen, ..observed })
     }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::value::Swap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{ClaimResult, Reason, RestoreFailure};
+use crate::kinds::{ClaimResult, Reason, RestoreFailure, RollbackStateObject};
 use crate::restore::gate::addresses::Holders;
 use crate::restore::gate::facts::Tenant;
 use crate::restore::removal::Neighbour;
@@ -35,6 +35,10 @@ pub struct Observed {
     /// Unset while there is no safety backup.
     pub saved: Option<Saved>,
     pub swap: Swap,
+    /// The missing PVCs with data, in a namespace that still has other PVCs.
+    pub beside_others: BTreeSet<ObjectKey>,
+    /// The existing objects that describe the data of missing PVCs, which get that of the backup.
+    pub state: BTreeMap<ObjectKey, RollbackStateObject>,
     pub hooks: Vec<ObjectKey>,
     /// Whether the plan is shown or held to a confirmed one. Only then is each PVC's source chosen in advance.
     pub is_reviewed: bool,

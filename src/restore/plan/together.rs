@@ -74,7 +74,9 @@ pub fn hold_back(planned: &mut SitePlan, ties: &BTreeMap<ObjectKey, Ties>, job: 
     let steps = &planned.steps;
     let is_left = |claim: &str| {
         let step = steps.get(&ObjectKey::of_claim(claim));
-        step.is_some_and(|it| matches!(it.action, Action::Keep(..)))
+        step.is_some_and(|it| {
+            matches!(it.action, Action::Keep(..) | Action::Refuse(Reason::WouldHarmTenant, _))
+        })
     };
     planned.volumes.retain(|it| !is_left(&it.claim));
     for rollback in planned.swap.rollback.iter_mut().flat_map(|it| &mut it.spec.rollback) {

@@ -31,6 +31,10 @@ pub struct SitePlan {
     pub has_begun: bool,
     /// Why a tenant without a symptom needs the plan's digest. It is a predicate.
     pub needs_consent: Option<String>,
+    /// The removed Services without which the tenant counts as down.
+    pub entrances: Vec<ObjectKey>,
+    /// The PVCs that are saved first, because a returning member could overwrite their newer data.
+    pub saves: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

@@ -29,13 +29,13 @@ use crate::kinds::{
     Command, ConditionStatus, ConditionType, Conditions, Reason, RestoreFailure, RestoreStatus,
     RollbackStage, RollbackStatus, RollbackVolume, RollbackWait, SiteCounts, Time, names,
 };
-use crate::restore::backups;
 use crate::restore::decide::set_final_conditions;
 use crate::restore::gate::decide::Permit;
 use crate::restore::source::selection::SourceError;
 use crate::restore::verdict::{Verdict, verdict};
 use crate::restore::volume::claim::Binding;
 use crate::restore::volume::facts::Stop;
+use crate::restore::{backups, members};
 
 /// A rollback that must end gives up on a write or a finalizer after this time without progress.
 const GIVE_UP_SECONDS: i64 = 60;
@@ -45,8 +45,7 @@ pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
 const BIND_SECONDS: i64 = 30;
 /// How long a rollback waits if all workloads are ready, and a Service has no endpoint.
 const SERVICE_SECONDS: i64 = 600;
-/// How long it waits for members that will need a rebuild anyway.
-const MEMBER_SECONDS: i64 = 120;
+
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A confirmation triggers a reconcile. This interval only keeps the plan current.
 const PLAN_INTERVAL: Duration = Duration::from_secs(30);
@@ -637,7 +636,8 @@ impl Decider<'_> {
         // A workload may take long to recover its data, but a Service follows its Pods soon.
         let awaits_service = facts.problems.first().is_some_and(|it| it.key.is("", "Service"));
         let gives_up = stop_cause.is_some()
-            || has_loose_members(plan) && self.now.seconds_since(plan.stage_time) >= MEMBER_SECONDS
+            || has_loose_members(plan)
+                && self.now.seconds_since(plan.stage_time) >= members::START_SECONDS
             || awaits_service && self.is_stuck_on(RollbackWait::Service, SERVICE_SECONDS);
         match (verdict(&outcome(facts, plan)), gives_up) {
             (Verdict::Failed(problems), _) => {

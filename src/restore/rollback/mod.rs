@@ -18,7 +18,7 @@ mod preview;
 mod proposal;
 mod replace;
 mod rivals;
-mod state;
+pub mod state;
 mod stop;
 mod stranded;
 #[cfg(test)]
@@ -41,6 +41,7 @@ use crate::cluster::{Result, set_finalizer, write_status};
 use crate::kinds::{ConditionType, Conditions, Reason, Restore, names};
 
 pub use self::plan::check_finalizers;
+pub use precautions::{method_for, save_others};
 pub use preview::preview;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);
@@ -109,9 +110,15 @@ pub async fn reconcile(
             let mut failures =
                 Box::pin(members::to_rebuild(ctx, site, start, members::Recovery::Rollback))
                     .await?;
-            if !failures.is_empty() {
+            if facts.restore.spec.accept_data_loss {
+                decision.status.notices.append(&mut failures);
+            }
+            if let Some(first) = failures.first() {
+                let is_torn = first.reason == Reason::SavedSeparately.as_str();
+                let reason =
+                    if is_torn { Reason::SavedSeparately } else { Reason::ReplicasMayDiverge };
                 failures.append(&mut decision.status.failures);
-                decision.fail(Reason::ReplicasMayDiverge, failures, ctx.now());
+                decision.fail(reason, failures, ctx.now());
             }
         }
     }

@@ -7,7 +7,7 @@ use super::plan::plan;
 use super::proposal::admit;
 use crate::cluster::Result;
 use crate::data::volumes::claim_and_volume;
-use crate::kinds::{ClaimSource, Reason, RollbackStage, RollbackStatus, Site};
+use crate::kinds::{Backup, ClaimSource, Reason, RollbackStage, RollbackStatus, Site};
 use crate::restore::backups;
 use crate::restore::gate::observe::{stuck_pods, tenant};
 use crate::restore::site::context::RestoreContext;
@@ -72,19 +72,24 @@ async fn take(
 
     let method = method_for(context, &plan.saved_claims).await?;
     if is_confirmed {
-        let backup = backups::new(
-            site,
-            OTHERS_INFIX,
-            &context.uid,
-            context.created.plus_seconds(backups::SAFETY_SECONDS),
-            true,
-        );
-        backups::save_volumes(&context.cluster.client, backup, &plan.saved_claims, method).await?;
+        save_others(context, site, &plan.saved_claims, method).await?;
     }
     Ok(())
 }
 
-async fn method_for(context: &RestoreContext, claims: &[String]) -> Result<Safety, Stop> {
+/// Returns once a Backup has these PVCs, which keep newer data than another member gets.
+pub async fn save_others(
+    context: &RestoreContext,
+    site: &Site,
+    claims: &[String],
+    method: Safety,
+) -> Result<Backup, Stop> {
+    let until = context.created.plus_seconds(backups::SAFETY_SECONDS);
+    let backup = backups::new(site, OTHERS_INFIX, &context.uid, until, true);
+    backups::save_volumes(&context.cluster.client, backup, claims, method).await
+}
+
+pub async fn method_for(context: &RestoreContext, claims: &[String]) -> Result<Safety, Stop> {
     let classes = api::classes(&context.cluster.client).await?.unwrap_or_default();
     for claim in claims {
         let (live, volume) = claim_and_volume(&context.cluster, claim).await?;

@@ -96,6 +96,7 @@ impl<'a> Executor<'a> {
         let Self { context, writer, job, done, .. } = self;
         let mut failures = self.refusals(planned, plan)?;
         self.save(planned, observed).await?;
+        let saved = Box::pin(self.save_members(planned)).await?;
         if let Some(site) = self.site.filter(|_| job.is_site()) {
             context.take_turn(job, site, (planned, plan), &mut progress.watch).await?;
         }
@@ -108,6 +109,7 @@ impl<'a> Executor<'a> {
         }
 
         // Passwords and state come first, because a swap starts the workloads that read them.
+        let returned = Box::pin(self.return_state(planned, observed, plan)).await?;
         let mut pending =
             Vec::from_iter(planned.steps.iter().filter(|it| it.1.reverts()).map(|it| it.0));
         failures.extend(
@@ -117,7 +119,8 @@ impl<'a> Executor<'a> {
 
         let excluded = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Excluded));
         let excluded = Vec::from_iter(excluded.map(|(key, _)| key.clone()));
-        notices.extend(describe_exclusions(planned, plan, &excluded));
+        notices.extend(describe_exclusions(planned, plan, observed, &excluded));
+        notices.extend(saved.into_iter().chain(returned));
         excluded.iter().for_each(|key| plan.leave_out(key));
 
         let missing = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Missing));
@@ -154,7 +157,8 @@ impl<'a> Executor<'a> {
 
         // These may differ from the archive in their routine fields, so the final plan verifies them.
         let reverted = Vec::from_iter(progress.overwritten.keys().cloned());
-        for key in job.overwrites.keys().chain(&reverted).filter(|key| seen.contains_key(key)) {
+        let written = job.overwrites.keys().chain(&reverted).chain(observed.state.keys());
+        for key in written.filter(|key| seen.contains_key(key)) {
             let object = plan.object_label(key);
             created.notices.retain(|it| it.object != object);
             created.kept.insert(key.clone());
@@ -321,6 +325,7 @@ fn emptied(plan: &Plan, observed: &Observed, created: &Created) -> Vec<RestoreFa
 fn describe_exclusions(
     planned: &SitePlan,
     plan: &Plan,
+    observed: &Observed,
     excluded: &[ObjectKey],
 ) -> Vec<RestoreFailure> {
     let mut notices = vec![];
@@ -328,8 +333,8 @@ fn describe_exclusions(
     for key in excluded {
         match &planned.steps[key].action {
             Action::Keep(Reason::Excluded, _) => outdated.push(key.to_string()),
-            // The failure of its PVC says enough.
-            Action::Keep(Reason::RollbackRefused, _) => {}
+            // For a workload that still exists, the failure of its PVC says enough.
+            Action::Keep(Reason::RollbackRefused, _) if observed.seen.contains_key(key) => {}
             Action::Keep(reason, why) => notices.push(plan.notice(key, *reason, why.clone())),
             _ => {}
         }

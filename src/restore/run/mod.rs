@@ -7,6 +7,7 @@ mod overwrite;
 mod remainder;
 mod remove;
 mod restart;
+mod returning;
 mod swap;
 mod verification;
 

@@ -45,6 +45,17 @@ impl RestoreContext {
             return attempt;
         }
 
+        // A member that is ahead of its primary never starts, and needs a rebuild anyway.
+        let waited = progress.stage.created().and_then(|it| it.at).map(|it| it.elapsed());
+        if matches!(attempt, Err(Interrupted::Waiting(Reason::WaitingForReady, _)))
+            && waited > Some(Duration::from_secs(members::START_SECONDS as u64))
+            && !progress.has_checked_members
+        {
+            let found = Box::pin(self.loose_members(live, plan)).await?;
+            progress.wait_expired |= found.iter().any(|it| it.command.is_some());
+            progress.has_checked_members = true;
+        }
+
         let created = progress.stage.created_mut();
         let is_slow = |since: Option<Instant>| since.is_some_and(|it| it.elapsed() > SLOW_START);
         let has_reverted = !progress.overwritten.is_empty()

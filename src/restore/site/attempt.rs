@@ -99,6 +99,8 @@ pub struct AttemptProgress {
     pub wait_expired: bool,
     /// Since when only the workloads that the backup saw starting are left to wait for.
     pub awaits_starting_since: Option<Instant>,
+    /// Whether a slow start has led to a look at the members of its databases.
+    pub has_checked_members: bool,
 
     pub fills: Fills,
     /// How often the creation has begun again.

@@ -10,7 +10,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::journal::archives::Archives;
 use crate::journal::details::Writer;
-use crate::journal::facts::{Origin, Version};
+use crate::journal::facts::{Origin, SCRIPT_SECONDS, Version};
 use crate::journal::read::{Events, Journal, Query};
 use crate::kinds::format::listed;
 use crate::kinds::{ClaimContent, ObjectOutcome, Reason, RestoreFailure, Time};
@@ -24,8 +24,6 @@ const MAX_FILES: usize = 1000;
 const MAX_NAMED: usize = 20;
 /// The objects of a deleted namespace go within this time.
 const EMPTYING_SECONDS: i64 = 120;
-/// Deletions that are this close come from one script.
-const SCRIPT_SECONDS: i64 = 10;
 pub const LOST: &str = "added after the last backup; deploy it again";
 
 #[derive(Default)]

@@ -4,11 +4,9 @@ use std::collections::HashSet;
 
 use crate::cluster::objects::disks::members::without_ordinal;
 use crate::cluster::objects::hold_record::can_be_marked;
-use crate::journal::facts::{Origin, Version};
+use crate::journal::facts::{Origin, SCRIPT_SECONDS, Version};
 use crate::journal::timeline::event::REPLACEMENT_SECONDS;
 
-/// Deletions that are this close come from one script.
-const SCRIPT_SECONDS: i64 = 10;
 /// A new member that has run this long beside an old one may have copied its data.
 const COPY_SECONDS: i64 = 60;
 

@@ -17,6 +17,8 @@ const LONG_WATCH_SECONDS: i64 = 15;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A Pod that is not ready may be slow, and a Service without endpoints may be in a failover.
 const LONG_PATIENCE: Duration = Duration::from_secs(120);
+/// A Pod counts as starting only for as long as its probes allow. This ends before the wait of a restore does.
+const START_PATIENCE: Duration = Duration::from_secs(540);
 
 /// Returns how long a serving tenant is watched after this plan, unless no write of it can hurt one.
 pub fn watch_seconds(planned: &SitePlan, plan: &Plan) -> Option<i64> {
@@ -52,19 +54,27 @@ pub fn trouble(
     };
     let patience = |problem: &Problem| match problem.symptom {
         Symptom::NoPods if !problem.may_pass => PATIENCE,
-        Symptom::Failing | Symptom::NoPods | Symptom::Passing => LONG_PATIENCE,
+        Symptom::Failing | Symptom::NoPods => LONG_PATIENCE,
+        Symptom::Passing => START_PATIENCE,
         _ => PATIENCE,
     };
 
+    let is_gone = |name: &&String| survey.answers.keys().all(|it| it.to_string() != **name);
+    if let Some(service) = tenant.entrances.iter().find(is_gone) {
+        let cause = format!("{service} is gone, and the tenant has no older Service for requests");
+        return Some(Trouble { cause, patience: Duration::ZERO });
+    }
+
     let harms = survey.problems.iter().filter(counts);
-    let worst = harms.min_by_key(|it| (patience(it), it.symptom == Symptom::Passing));
+    let worst = harms.min_by_key(|it| patience(it));
     let unfinished = survey.problems.first().filter(|_| has_ended && !survey.has_ready_pod);
     let Some(problem) = worst.or(unfinished) else {
         // A workload that is scaled to zero has no problem of its own.
         let is_silent =
             |it: &(&ObjectKey, &bool)| !it.1 && tenant.services.contains(&it.0.to_string());
         let (service, _) = survey.answers.iter().find(is_silent).filter(|_| has_ended)?;
-        let patience = if survey.problems.is_empty() { PATIENCE } else { LONG_PATIENCE };
+        let explained = survey.problems.iter().map(|it| patience(it).max(LONG_PATIENCE));
+        let patience = explained.min().unwrap_or(PATIENCE);
         return Some(Trouble { cause: format!("{service} has no ready Pod any more"), patience });
     };
 
@@ -91,6 +101,7 @@ mod tests {
             watch_seconds: 2,
             at_risk,
             services: vec![],
+            entrances: vec![],
             outage: None,
         };
         let survey =
@@ -108,6 +119,11 @@ mod tests {
         for (problems, of_healthy, of_damaged) in [
             (vec![rollout], None, None),
             (vec![stuck_rollout], Some(PATIENCE), None),
+            (
+                vec![problem("web", Symptom::Passing, true)],
+                Some(START_PATIENCE),
+                Some(START_PATIENCE),
+            ),
             (vec![unready.clone()], Some(LONG_PATIENCE), Some(LONG_PATIENCE)),
             (vec![unready, restored], Some(PATIENCE), Some(LONG_PATIENCE)),
         ] {
@@ -123,6 +139,7 @@ mod tests {
             watch_seconds: 2,
             at_risk: false,
             services: vec![],
+            entrances: vec![],
             outage: None,
         };
         let problems = vec![problem("web", Symptom::Passing, false)];

@@ -67,7 +67,8 @@ impl RestoreContext {
             None => {
                 // A tenant that this recovery has brought up was not serving before.
                 let seconds = watch_seconds(planned, plan).filter(|_| !planned.has_begun);
-                let Some(tenant) = Box::pin(self.serving_tenant(site, seconds)).await? else {
+                let Some(tenant) = Box::pin(self.serving_tenant(site, planned, seconds)).await?
+                else {
                     return Ok(());
                 };
 
@@ -97,6 +98,7 @@ impl RestoreContext {
     async fn serving_tenant(
         &self,
         site: &Site,
+        planned: &SitePlan,
         watch_seconds: Option<i64>,
     ) -> Answer<Option<WatchedTenant>> {
         let state = site.serving().map(|it| it.state);
@@ -107,11 +109,13 @@ impl RestoreContext {
         let survey = self.survey(site).await?;
         let at_risk = state == Some(HealthState::AtRisk) || survey.harms().next().is_some();
         let answering = survey.answers.iter().filter(|it| *it.1 && !at_risk).take(MAX_SERVICES);
+        let entrances = planned.entrances.iter().filter(|it| survey.answers.get(it) == Some(&true));
         Ok(survey.serves().then(|| WatchedTenant {
             start_time: self.cluster.now(),
             watch_seconds,
             at_risk,
             services: answering.map(|it| it.0.to_string()).collect(),
+            entrances: entrances.take(MAX_SERVICES).map(ToString::to_string).collect(),
             outage: None,
         }))
     }

@@ -95,6 +95,7 @@ mod tests {
             watch_seconds: 2,
             at_risk: false,
             services: vec![],
+            entrances: vec![],
             outage: None,
         }
     }

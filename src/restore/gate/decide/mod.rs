@@ -19,6 +19,8 @@ pub struct Permit {
     pub interrupts: bool,
     /// Something that the tenant offers now, and would lose.
     pub takes_away: Option<String>,
+    /// The removed Services without which the tenant has never served.
+    pub entrances: Vec<ObjectKey>,
 }
 
 /// A tenant before and after a proposal.
@@ -35,6 +37,7 @@ pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> 
         Outlook::scaled_in_claim,
         Outlook::terminating_claim,
         Outlook::mixed_volumes,
+        Outlook::outdated_member,
         Outlook::no_restart,
     ];
     if let Some(harm) = checks.iter().find_map(|check| check(&outlook)) {
@@ -43,9 +46,10 @@ pub fn judge(tenant: &Tenant, proposal: &Proposal) -> Result<Permit, Box<Harm>> 
 
     let removals = &proposal.removals;
     Ok(Permit {
-        saves: outlook.newer_peers().flat_map(|(_, peers)| peers).collect(),
+        saves: outlook.newer_peers().chain(outlook.running_peers()).flat_map(|it| it.1).collect(),
         interrupts: outlook.interrupted().any(|it| it.has_ready_pod && !removals.contains(&it.key)),
         takes_away: outlook.lost_offer(),
+        entrances: outlook.lost_entrances(),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Finds what a tenant would no longer offer. That can be taken back, so it needs consent instead of a refusal. Pure.
 
 use super::Outlook;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::restore::gate::facts::Tenant;
 
@@ -51,7 +52,38 @@ fn offers(tenant: &Tenant) -> Vec<String> {
     all
 }
 
+/// Returns the Services at which requests arrive. Without a route, any Service may be one, but hardly a database's.
+fn entrances(tenant: &Tenant) -> Vec<&Outline> {
+    let behind = |service: &Outline| {
+        let running = tenant.all(Role::Workload).filter(|it| tenant.runs(it));
+        Vec::from_iter(running.filter(|it| selects(tenant, service, it)))
+    };
+    let is_exposed = |service: &Outline| {
+        service.is_public || tenant.all(Role::Route).any(|it| it.uses.contains(&service.key))
+    };
+    let rank = |service: &Outline| {
+        let is_stateless = behind(service).iter().any(|it| it.set.is_none() && it.owner.is_none());
+        if is_exposed(service) { 2 } else { u8::from(is_stateless) }
+    };
+
+    let backed = || tenant.all(Role::Service).filter(|it| !behind(it).is_empty());
+    let best = backed().map(rank).max();
+    backed().filter(|it| Some(rank(it)) == best).collect()
+}
+
 impl Outlook<'_> {
+    /// A tenant served before an addition only if an older entrance remains.
+    pub(super) fn lost_entrances(&self) -> Vec<ObjectKey> {
+        let Some(added) = self.proposal.services_added else { return vec![] };
+        let is_older =
+            |it: &&Outline| it.created <= Some(added) || !self.before.0.contains_key(&it.key);
+        if entrances(&self.after).iter().any(is_older) {
+            return vec![];
+        }
+
+        let keys = entrances(self.before).into_iter().map(|it| &it.key);
+        keys.filter(|it| self.proposal.removals.contains(it)).cloned().collect()
+    }
     pub(super) fn lost_offer(&self) -> Option<String> {
         let kept = offers(&self.after);
         offers(self.before).into_iter().find(|it| !kept.contains(it))

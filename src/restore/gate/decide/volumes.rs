@@ -102,17 +102,45 @@ impl Outlook<'_> {
         all.filter(|(_, it)| matches!(it, Swap::Replace(_))).map(|(claim, _)| claim)
     }
 
+    /// Whether a PVC keeps its data.
+    fn stays(&self, claim: &ObjectKey) -> bool {
+        let swap = self.proposal.swaps.get(claim);
+        swap.map_or(!self.proposal.returning.contains(claim), |it| *it == Swap::Rescue)
+    }
+
     /// Returns each replaced PVC with those of its peers that keep their data.
     pub(super) fn newer_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
-        let stays = |key: &ObjectKey| {
-            self.proposal
-                .swaps
-                .get(key)
-                .map_or(!self.proposal.returning.contains(key), |it| *it == Swap::Rescue)
-        };
         self.replaced().map(move |claim| {
-            (claim, self.peers(claim).iter().map(|it| it.key.clone()).filter(stays).collect())
+            let peers = self.peers(claim).into_iter().map(|it| it.key.clone());
+            (claim, peers.filter(|key| self.stays(key)).collect())
         })
+    }
+
+    /// Returns each missing PVC with the PVCs of the other members that have gone on without it. A StatefulSet
+    /// itself is made for members that return on their disks.
+    pub(super) fn running_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
+        let Self { before, after, proposal } = self;
+        proposal.missing.iter().map(move |claim| {
+            let own = Vec::from_iter(after.all(Role::Workload).filter(|it| it.has_claim(claim)));
+            let is_fellow = |it: &&Outline| {
+                it.has_ready_pod
+                    && !it.has_claim(claim)
+                    && own.iter().any(|own| are_members(own, it))
+            };
+            let fellows = Vec::from_iter(before.all(Role::Workload).filter(is_fellow));
+
+            let used = before.all(Role::Claim).map(|it| &it.key);
+            let used = used.filter(|key| fellows.iter().any(|it| it.runs_on(key)));
+            (claim, used.filter(|key| self.stays(key)).cloned().collect())
+        })
+    }
+
+    pub(super) fn outdated_member(&self) -> Option<Harm> {
+        if self.proposal.accepts_outdated {
+            return None;
+        }
+        let (claim, newer) = self.running_peers().find(|(_, it)| !it.is_empty())?;
+        Some(Harm::OutdatedMember { claim: claim.clone(), newer })
     }
 
     pub(super) fn mixed_volumes(&self) -> Option<Harm> {

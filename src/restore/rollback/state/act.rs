@@ -12,31 +12,43 @@ use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, During, Error, Result, create_if_absent, is_not_found};
-use crate::kinds::{RollbackStage, RollbackStateObject, RollbackStatus, Site};
+use crate::kinds::{Backup, RollbackStage, RollbackStateObject, RollbackStatus, Site};
 use crate::restore::backups;
 use crate::restore::site::context::RestoreContext;
 
 /// A part of the name of the Backup that saves the state before it is overwritten.
 pub const BACKUP_INFIX: &str = "state";
 
+pub fn backup(context: &RestoreContext, site: &Site) -> Backup {
+    backups::of_objects(site, BACKUP_INFIX, &context.uid, context.cluster.now())
+}
+
 pub async fn save(context: &RestoreContext, site: &Site) -> Result<()> {
-    let backup = backups::of_objects(site, BACKUP_INFIX, &context.uid, context.cluster.now());
-    create_if_absent(&Api::all(context.cluster.client.clone()), &backup).await.map(drop)
+    create_if_absent(&Api::all(context.cluster.client.clone()), &backup(context, site))
+        .await
+        .map(drop)
 }
 
 /// Writes the state that fits the planned volumes. A revert writes the saved state instead.
 pub async fn write(context: &RestoreContext, site: &Site, plan: &RollbackStatus) -> Result<()> {
-    let ctx = &context.cluster;
     let Some(state) = &plan.state else { return Ok(()) };
-    let saved = state
-        .location
-        .clone()
-        .filter(|_| plan.stage == RollbackStage::Reverting)
-        .map(Moment::Backup);
+    let saved = state.location.clone().filter(|_| plan.stage == RollbackStage::Reverting);
+    write_objects(context, site, &state.objects, saved).await
+}
+
+/// `saved` is the location of an archive that takes the place of the planned moments.
+pub async fn write_objects(
+    context: &RestoreContext,
+    site: &Site,
+    objects: &[RollbackStateObject],
+    saved: Option<String>,
+) -> Result<()> {
+    let ctx = &context.cluster;
+    let saved = saved.map(Moment::Backup);
 
     let mut plans = BTreeMap::new();
     let mut by_moment: BTreeMap<Moment, BTreeMap<ObjectKey, Value>> = BTreeMap::new();
-    for planned in &state.objects {
+    for planned in objects {
         let key: ObjectKey =
             planned.object.parse().map_err(|why: String| Error::other("read the plan", why))?;
         if let Some((moment, (_, live))) =

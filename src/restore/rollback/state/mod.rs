@@ -4,9 +4,9 @@
 //! store, because they may be those of a Secret.
 
 mod act;
-pub mod decide;
+pub(super) mod decide;
 mod history;
 mod observe;
 
-pub use act::{save, write};
-pub use observe::{find, read_backup};
+pub use act::{backup, save, write, write_objects};
+pub use observe::{find, of_backup, read_backup};

@@ -116,6 +116,28 @@ pub async fn find(
     Ok(found)
 }
 
+/// Plans the state of one object whose `workloads` have no PVC left, and get the data of a backup.
+pub async fn of_backup(
+    context: &RestoreContext,
+    site: &Site,
+    location: &str,
+    (key, live): (&ObjectKey, Value),
+    workloads: &[&Workload],
+) -> Result<Option<RollbackStateObject>> {
+    let moment = &Moment::Backup(location.to_owned());
+    let earlier =
+        history::read(context, site, moment, &[(key.clone(), live.clone())].into()).await?;
+    let candidate = Candidate {
+        is_writable: may_write(&context.cluster, workloads, key).await?,
+        workloads: workloads.iter().copied().cloned().collect(),
+        live,
+        ..Candidate::default()
+    };
+
+    let planned = plan_object(context, key, &candidate, moment, earlier.get(key)).await?;
+    Ok(planned.ok().flatten())
+}
+
 /// The inner error says why the state cannot go back.
 async fn plan_object(
     context: &RestoreContext,

@@ -101,7 +101,12 @@ impl<'a> Planner<'_, 'a> {
                 self.chosen.remove(key);
                 self.removed_autoscalers
                     .extend((key.group == "autoscaling").then(|| Autoscaler::of(object)));
-                self.planned.follow_up.removals.insert(key.clone(), fingerprint(object, true));
+                let follow_up = &mut self.planned.follow_up;
+                follow_up.removals.insert(key.clone(), fingerprint(object, true));
+                if key.is("", "Service") {
+                    let added = facts.selected().filter_map(|it| it.instance.created);
+                    follow_up.services_added = added.chain(follow_up.services_added).min();
+                }
             }
             (Wanted::Current | Wanted::Absent, _) => _ = self.chosen.remove(key),
             _ if self.opens_staying_disk(key, &facts).await? => {

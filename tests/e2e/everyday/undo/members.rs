@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::churn::Tenant;
 use super::routine::scale_out;
-use super::{Office, undo_from_now};
+use super::{DATABASE, Office, undo_from_now};
 
 impl Office {
     async fn with_members() -> Option<Self> {
@@ -101,4 +101,34 @@ async fn a_lost_node_prevents_a_swap_and_a_cancellation_ends_one() {
         &[],
     );
     assert_eq!(office.second_volume(), "acme-second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_missing_primary_returns_beside_its_running_replica_only_with_consent() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let replica = DATABASE
+        .replace("TENANT-disk", "acme-replica")
+        .replace("volumeHandle: TENANT", "volumeHandle: replica")
+        .replace("data-db-0", "data-replica-0")
+        .replace("StatefulSet\nmetadata: {name: db", "StatefulSet\nmetadata: {name: replica")
+        .replace("tier: db", "tier: replica");
+    office.admin.apply(&replica.replace("TENANT", "acme")).expect_ok();
+    office.kubectl("rollout status sts/replica -n acme");
+    let before = office.database("acme");
+
+    let undo = undo_from_now();
+    office.kubectl("delete sts/db pvc/data-db-0 -n acme");
+    let refusal =
+        ["data-replica-0 of the same workload would keep newer data", "--accept-data-loss"];
+    office.run("oncall", &format!("{undo} --dry-run"), 3, &refusal);
+    office.run("oncall", &format!("{undo} --yes"), 3, &refusal);
+
+    // This cluster has neither snapshots nor movers.
+    let accepted = format!("{undo} --accept-data-loss --yes");
+    office.run("oncall", &accepted, 3, &["--skip-safety-backup"]);
+    assert!(!office.has("sts db -n acme") && !office.has("pvc data-db-0 -n acme"));
+
+    office.run("oncall", &format!("{accepted} --skip-safety-backup"), 0, &[]);
+    assert_eq!(office.database("acme"), before);
 }

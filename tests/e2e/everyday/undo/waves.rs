@@ -116,3 +116,26 @@ async fn removals_creations_and_restarts_are_put_back_while_a_tenant_that_is_dow
         assert_eq!(office.generation(site), generation + restarts);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_shop_without_a_route_returns_by_itself_although_its_preview_serves() {
+    let sites = ["acme", "bolt"];
+    let Some(office) = Office::with_shops(&sites).await else { return };
+    let onboarding = undo_all(&office.entries_of("helm"));
+    super::undo_from_now();
+    for site in sites {
+        office.deploy(site, "pipeline", &SHOP.replace("SHOP", "preview"));
+        office.kubectl(&format!("rollout status deployment/preview -n {site}"));
+    }
+
+    // The second try meets a Service that is younger than the preview.
+    for name in ["first", "second"] {
+        let line = format!("{onboarding} --remove-added --yes --name={name}");
+        office.run("oncall", &line, 3, &["has no older Service", "serves again"]);
+        let failures = office.failures_of(name);
+        let reasons = Vec::from_iter(failures.iter().map(|it| text(&it["reason"])));
+        assert_eq!(reasons, ["StoppedServing", "WaveStopped"]);
+        assert!(sites.iter().all(|it| office.has(&format!("service/shop deploy/shop -n {it}"))));
+    }
+}

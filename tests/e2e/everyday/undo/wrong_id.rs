@@ -95,8 +95,7 @@ impl Office {
 #[ignore = "cargo test-all workflows"]
 async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     let Some(office) = Office::with_shops(&SITES).await else { return };
-    // Only its route tells a shop from a preview.
-    SITES.iter().for_each(|it| _ = office.route(it, &format!("{it}.example.com"), "shop"));
+
     let period = undo_from_now();
     let harmless = office.ordinary_week();
     let disks = SITES.map(|it| office.disks_in_service(it));

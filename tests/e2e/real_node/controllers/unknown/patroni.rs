@@ -155,6 +155,15 @@ async fn a_described_standby_is_filled_by_its_primary() {
 
     tenant.is_rolled_back_with_a_replica_ahead(&standby, &[], true);
 
+    // Patroni's records outlast the PVCs, and describe later data.
+    tenant.kubectl("delete sts db");
+    patiently("the end of the Pods", || tenant.list("pods").is_empty());
+    tenant.kubectl("delete pvc --all");
+    let restore = "restore backup/good --from=snapshot";
+    tenant.reprieve(&format!("{restore} --dry-run"), 0, &["its state is saved"]);
+    tenant.reprieve(&format!("{restore} --yes"), 0, &["its state went back"]);
+    tenant.expect_serving("missing PVCs", &saved);
+
     stage.lose_namespaces(&["acme"]);
     tenant.reprieve("restore backup/good --from=snapshot --yes", 0, &["fills from the primary"]);
     tenant.expect_serving("a restore", &saved);
