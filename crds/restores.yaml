@@ -66,7 +66,7 @@ spec:
           objects from backups. It restores several Sites in parallel and verifies every object
           by reading it back. It overwrites an object only if `spec.revert`,
           `spec.replace`, `source.recycleBin.entries` or `source.recycleBin.changes` is set. With
-          `spec.rollback`, it replaces the volumes of an existing Site instead, and keeps the
+          `spec.rollback`, it replaces the volumes of existing Sites instead, and keeps the
           previous ones.
         properties:
           spec:
@@ -306,9 +306,9 @@ spec:
                 type: boolean
               rollback:
                 description: |-
-                  Rolls the volumes of one existing Site back to the backup. The workloads that use them are
+                  Rolls the volumes of existing Sites back to their backups. The workloads that use them are
                   stopped, the current volumes are kept, and no other object is restored. The operator writes a
-                  plan to `status.rollback` and waits for its confirmation. Example: `{}`.
+                  plan to `status.rollback`, or to `status.report` for several Sites, and waits for its confirmation. Example: `{}`.
                 nullable: true
                 properties:
                   claims:
@@ -319,9 +319,11 @@ spec:
                       description: A PVC to roll back.
                       properties:
                         claim:
-                          description: The PVC, as `namespace/name`.
+                          description: |-
+                            The PVC, as `namespace/name`, or as a name in any namespace of the Site. In a name, `*` matches any characters.
+                            Example: `data-*-0`.
                           maxLength: 317
-                          pattern: ^[-a-z0-9]+/[-.a-z0-9]+$
+                          pattern: ^([-a-z0-9]+/)?[-.a-z0-9*]+$
                           type: string
                         volume:
                           description: |-
@@ -340,12 +342,34 @@ spec:
                     x-kubernetes-list-type: atomic
                   confirm:
                     description: |-
-                      Set this to `status.rollback.digest` to start the rollback. Nothing is changed before that.
+                      Set this to the digest of the plan to start the rollback. That is `status.rollback.digest`, or
+                      `status.report.digest` for several Sites and for `undo`. Nothing is changed before that.
                       A plan that is not confirmed expires after one hour.
                     maxLength: 71
                     nullable: true
                     type: string
+                  prepareOnly:
+                    description: |-
+                      While this is true, the rollback of one Site fills its new volumes, and stops no workload. A rollback of several
+                      Sites sets it for each of them until its wave begins. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  undo:
+                    description: >-
+                      The name of an earlier rollback. The Sites in `source.sites.ids` get the
+                      volumes that it has kept. Immutable.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[-.a-z0-9]+$
+                    type: string
                 type: object
+                x-kubernetes-validations:
+                - message: a claim with a volume must be one PVC, as namespace/name
+                  rule: "!has(self.claims) || self.claims.all(it, !has(it.volume) || it.claim.contains('/') && !it.claim.contains('*'))"
+                - message: undo is immutable; create a new Restore
+                  rule: >-
+                    has(self.undo) == has(oldSelf.undo) && (!has(self.undo) || self.undo ==
+                    oldSelf.undo)
               runHooks:
                 description: |-
                   Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` or
@@ -716,22 +740,32 @@ spec:
                 (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) ==
                 (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) &&
                 oldSelf.data.skipSafetyBackup)
-            - message: only rollback.confirm can be changed; create a new Restore
+            - message: >-
+                only rollback.confirm and rollback.prepareOnly can be changed; create a new
+                Restore
               rule: >-
                 has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
                 has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) &&
                 (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims ==
                 oldSelf.rollback.claims)
             - message: >-
-                rollback requires exactly one Site ID or Backup as the source, and no include
-                or exclude
-              rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
+                rollback requires source.sites or exactly one Backup as the source, and no
+                include, exclude or report
+              rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && !has(self.report) && (has(self.source.sites) || self.source.?backupRefs.orValue([]).size() == 1)"
+            - message: >-
+                a rollback of several Sites requires source.sites.atTime, because their newest
+                backups may have the damage
+              rule: "!has(self.rollback) || has(self.rollback.undo) || !has(self.source.sites) || self.source.sites.ids.size() == 1 || has(self.source.sites.atTime)"
+            - message: rollback.undo requires source.sites.ids, and no atTime or rollback.claims
+              rule: "!has(self.rollback) || !has(self.rollback.undo) || !has(self.rollback.claims) && has(self.source.sites) && !has(self.source.sites.atTime)"
             - message: dryRun and revert are immutable; create a new Restore
               rule: >-
                 (has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) &&
                 (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)
-            - message: dryRun cannot be used with rollback, which shows its own plan, or with a drill
-              rule: "!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)"
+            - message: >-
+                dryRun cannot be used with a drill, or with the rollback to a named Backup,
+                which shows its own plan
+              rule: "!(has(self.dryRun) && self.dryRun) || !has(self.source.drill) && (!has(self.rollback) || has(self.source.sites))"
             - message: "report requires dryRun: true and exactly one ID in source.sites, or source.store for the type Backups"
               rule: "!has(self.report) || has(self.dryRun) && self.dryRun && (has(self.source.sites) && self.source.sites.ids.size() == 1 || has(self.source.store) && self.report.type == 'Backups')"
             - message: replace applies only to whole Sites; use revert for single objects
@@ -1218,7 +1252,7 @@ spec:
                       type: object
                     type: array
                   consent:
-                    description: The first 20 of them.
+                    description: The first 20 of those in an undo.
                     items:
                       description: A tenant that shows no symptom, and that an undo would change.
                       properties:
@@ -1246,9 +1280,7 @@ spec:
                       type: object
                     type: array
                   consentCount:
-                    description: >-
-                      The number of tenants without a symptom that the undo changes only with
-                      `spec.confirmPlan`.
+                    description: "The number of tenants that are changed only with the digest: those of a rollback, and those without a symptom in an undo."
                     format: int64
                     type: integer
                   counts:
@@ -1285,9 +1317,17 @@ spec:
                       type: object
                     type: array
                   digest:
-                    description: Identifies the writes of the plan, for `spec.confirmPlan`.
+                    description: >-
+                      Identifies the writes of the plan, for `spec.confirmPlan`. A refused rollback
+                      has none.
                     nullable: true
                     type: string
+                  extraBytes:
+                    description: >-
+                      The size of the new volumes of a rollback. They come on top of the current
+                      ones, which are kept.
+                    format: int64
+                    type: integer
                   interruptedSites:
                     description: The number of serving Sites in which the plan stops or restarts a workload.
                     format: int64
@@ -1345,6 +1385,13 @@ spec:
                           format: date-time
                           nullable: true
                           type: string
+                        givenUpSeconds:
+                          description: >-
+                            For a rollback, the longest time that one of them has worked since the data
+                            that it gets.
+                          format: int64
+                          nullable: true
+                          type: integer
                         objects:
                           description: What would be written or refused in each.
                           items:
@@ -1693,6 +1740,7 @@ spec:
                     - Write
                     - Claims
                     - Service
+                    - Wave
                     nullable: true
                     type: string
                   workloads:
@@ -2442,7 +2490,9 @@ spec:
                           format: date-time
                           type: string
                         watchSeconds:
-                          description: How long it must serve after the last write.
+                          description: >-
+                            How long it must serve after the last write. It is 0 in the rollback of a
+                            tenant that was down.
                           format: int64
                           type: integer
                       required:

@@ -35,7 +35,7 @@ pub struct Fleet {
 
 impl Fleet {
     /// Installs Reprieve on a real node, and creates Sites that each have a Pod with an empty volume.
-    async fn start(args: &Args, sites: usize, previous: Option<&PathBuf>) -> Result<Self> {
+    pub async fn start(args: &Args, sites: usize, previous: Option<&PathBuf>) -> Result<Self> {
         if let Some(reason) = RealNode::default().unavailable() {
             bail!("{reason}");
         }
@@ -151,7 +151,7 @@ impl Fleet {
         self.until_ready().await
     }
 
-    async fn write_new_files(&self, mebibytes: usize) -> Result<()> {
+    pub async fn write_new_files(&self, mebibytes: usize) -> Result<()> {
         for (namespace, seed) in self.namespaces.iter().zip(0..) {
             let volume = self.volume(namespace).await?;
             for old in fs::read_dir(&volume)? {
@@ -164,7 +164,7 @@ impl Fleet {
         Ok(())
     }
 
-    async fn change_files(&self, night: u64) -> Result<()> {
+    pub async fn change_files(&self, night: u64) -> Result<()> {
         for (namespace, seed) in self.namespaces.iter().zip(night << 32..) {
             files::change_one_percent(&self.volume(namespace).await?, seed)?;
         }
@@ -172,7 +172,7 @@ impl Fleet {
     }
 
     /// Backs up Sites with Reprieve, and waits until all copies are verified.
-    async fn back_up(&self, sites: &[String], round: &str) -> Result<()> {
+    pub async fn back_up(&self, sites: &[String], round: &str) -> Result<()> {
         let ended = &self.ended_backups;
         let earlier = ended.now();
         for site in sites {
@@ -187,14 +187,14 @@ impl Fleet {
         Ok(())
     }
 
-    async fn restore(&self) -> Result<()> {
+    pub async fn restore(&self) -> Result<()> {
         let nightly = |site: &String| json!({"name": format!("{site}-nightly")});
         let refs: Vec<Value> = self.namespaces.iter().map(nightly).collect();
         self.create("Restore", "fleet", json!({"source": {"backupRefs": refs}})).await?;
         self.expect("restores/fleet", "Succeeded").await
     }
 
-    async fn until_ready(&self) -> Result<()> {
+    pub async fn until_ready(&self) -> Result<()> {
         for namespace in &self.namespaces {
             let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/files");
             status_when(&self.sandbox.admin(), &path, |status| status["readyReplicas"] == 1)
@@ -219,14 +219,13 @@ impl Fleet {
     }
 
     /// Deletes the workloads and their volumes, runs a restore, and returns its seconds.
-    async fn lose_and_restore(
+    pub async fn lose_and_restore(
         &self,
         tool: &str,
         restore: impl Future<Output = Result<()>>,
     ) -> Result<f64> {
-        let mut digests = vec![];
+        let digests = self.digests().await?;
         for namespace in &self.namespaces {
-            digests.push(files::digest(&self.volume(namespace).await?)?);
             self.kubectl(&format!("delete deployment files -n {namespace}"));
         }
         for namespace in &self.namespaces {
@@ -241,13 +240,22 @@ impl Fleet {
             self.until_ready().await
         };
         let took = self.measure(&format!("{tool} restore"), job).await?;
-        for (namespace, digest) in self.namespaces.iter().zip(&digests) {
-            ensure!(
-                files::digest(&self.volume(namespace).await?)? == *digest,
-                "the files of {namespace} differ"
-            );
-        }
+        ensure!(self.digests().await? == digests, "the files differ");
         Ok(took)
+    }
+
+    pub async fn digests(&self) -> Result<Vec<String>> {
+        let mut all = vec![];
+        for namespace in &self.namespaces {
+            all.push(format!("{:?}", files::digest(&self.volume(namespace).await?)?));
+        }
+        Ok(all)
+    }
+
+    /// Waits for the backups that follow a recovery.
+    pub async fn until_backups_end(&self) -> Result<()> {
+        let all = get(&self.sandbox.admin(), &format!("{REPRIEVE}/backups")).await?;
+        self.ended_backups.reaches(all["items"].as_array().map_or(0, Vec::len)).await
     }
 
     async fn create(&self, kind: &str, name: &str, spec: Value) -> Result<()> {

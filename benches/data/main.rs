@@ -11,6 +11,7 @@ mod fleet;
 mod gateway;
 mod meter;
 mod movers;
+mod rollback;
 #[path = "../../tests/e2e/support/s3/mod.rs"]
 mod s3;
 mod simulated;
@@ -81,6 +82,8 @@ enum Part {
     Fleet,
     /// The nightly copy of 100 volumes of 1 MiB on the real node, compared with that of 10. Needs root.
     Volumes,
+    /// The rollback of a fleet on the real node, compared with a restore and with Velero. Needs root.
+    Rollback,
     /// A mass restore on simulated nodes, whose movers take a fixed time. Needs Helm.
     Simulated,
 }
@@ -100,6 +103,7 @@ async fn main() -> Result<()> {
             Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
             Part::Gateway => movers::gateway_memory()?,
             Part::Fleet => fleet::compare(&args).await?,
+            Part::Rollback => rollback::compare(&args).await?,
             Part::Simulated => simulated::compare(&args.simulated, &args.operator).await?,
             Part::Volumes => fleet::many_volumes(&args).await?,
         }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::pin::pin;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use futures::TryStreamExt as _;
@@ -20,6 +20,7 @@ use reprieve::store::{DataKey, Repository, Store, catalogue, layout};
 use serde_json::json;
 
 use crate::common::{Count, fleet, in_parallel, post};
+use crate::rollback;
 use crate::tools::{helm, run_checked};
 
 const DRIVER: &str = "simulated.example.com";
@@ -37,6 +38,9 @@ pub struct Args {
     /// The time that each simulated mover takes.
     #[arg(long, default_value_t = 40)]
     mover_seconds: u32,
+    /// Roll the Sites of `simulated` back after their restore.
+    #[arg(long)]
+    and_rollback: bool,
 }
 
 pub async fn compare(args: &Args, operator: &Path) -> Result<()> {
@@ -214,6 +218,22 @@ async fn restore(args: &Args, operator: &Path, store: &Path, nodes: usize) -> Re
     println!(
         "  {nodes} nodes: {seconds:.0} s, with up to {in_cluster} movers, and {on_one_node} on one node"
     );
+    if args.and_rollback {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let ids = Vec::from_iter((0..args.tenants).map(|it| format!("site-{it}")));
+        let started = Instant::now();
+        let mut peaks = Peaks::default();
+        tokio::select! {
+            result = rollback::roll_back(&client, "back", &ids) => result?,
+            result = provision(client.clone()) => result?,
+            result = count_movers(client.clone(), &mut peaks) => result?,
+        }
+        println!(
+            "  Their rollback: {:.0} s, with up to {} movers",
+            started.elapsed().as_secs_f64(),
+            peaks.in_cluster
+        );
+    }
     drop(running);
     sandbox.stop().map(|()| seconds)
 }

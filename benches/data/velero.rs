@@ -77,9 +77,9 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
     fleet.kubectl(&format!("create -f {}", dir.join("velero.json").display()));
     fleet.kubectl("label volumesnapshotclass standard velero.io/csi-volumesnapshot-class=true");
     let location = format!("{API}/backupstoragelocations/default");
-    status_when(&sandbox.admin(), &location, |status| status["phase"] == "Available")
-        .await
-        .map(drop)
+    status_when(&sandbox.admin(), &location, |status| status["phase"] == "Available").await?;
+    fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
+    Ok(())
 }
 
 async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<()> {
@@ -95,11 +95,33 @@ async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<
 
 pub async fn run_jobs(fleet: &Fleet, programs: &[PathBuf; 2], restores: bool) -> Result<Vec<f64>> {
     install(fleet, programs).await?;
-    fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
-
-    let kinds = ["deployments", "persistentvolumeclaims", "persistentvolumes"];
-    let spec = json!({"includedNamespaces": fleet.namespaces, "includedResources": kinds, "snapshotMoveData": true});
-    let back_up = async |round: &str| complete(fleet, "Backup", round, spec.clone()).await;
+    let back_up = async |round: &str| back_up(fleet, round).await;
     let restore = complete(fleet, "Restore", "fleet", json!({"backupName": "nightly"}));
     fleet.run_jobs("Velero", back_up, restores.then_some(restore)).await
+}
+
+async fn back_up(fleet: &Fleet, name: &str) -> Result<()> {
+    let kinds = ["deployments", "persistentvolumeclaims", "persistentvolumes"];
+    let spec = json!({"includedNamespaces": fleet.namespaces, "includedResources": kinds, "snapshotMoveData": true});
+    complete(fleet, "Backup", name, spec).await
+}
+
+/// Velero restores no PVC that exists, so the time includes the deletion of all workloads and PVCs at once.
+pub async fn roll_back(fleet: &Fleet, programs: &[PathBuf; 2]) -> Result<f64> {
+    install(fleet, programs).await?;
+    fleet.write_new_files(100).await?;
+    back_up(fleet, "nightly").await?;
+    let saved = fleet.digests().await?;
+    fleet.change_files(1).await?;
+
+    let job = async {
+        fleet.kubectl(
+            "delete deployments,pvc --all-namespaces --field-selector=metadata.name=files",
+        );
+        complete(fleet, "Restore", "fleet", json!({"backupName": "nightly"})).await?;
+        fleet.until_ready().await
+    };
+    let seconds = crate::meter::measure("Velero rollback", None, job).await?;
+    ensure!(fleet.digests().await? == saved, "the files differ");
+    Ok(seconds)
 }

@@ -112,4 +112,4 @@ pub use site::{
 };
 pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
 pub use time::Time;
-pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};
+pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource, matches_pattern};

@@ -18,6 +18,8 @@ pub const LABEL_SITE: &str = "reprieve.dev/site";
 /// Label on the objects that an App has applied: the App's name. It is informational. The UIDs in
 /// the App's status determine ownership.
 pub const LABEL_APP: &str = "reprieve.dev/app";
+/// On the rollback that a rollback of several Sites has started. Its value is the name of the Site.
+pub const LABEL_ROLLBACK_OF: &str = "reprieve.dev/rollback-of";
 /// Label on a CRD of which a Site has objects. The guard denies its deletion.
 pub const LABEL_IN_USE: &str = "reprieve.dev/in-use";
 /// The ClusterRole that has the state of the circuit breaker.

@@ -848,7 +848,7 @@ reasons! {
     /// A CSI snapshot was deleted, because its backup has expired or failed, or has copied it.
     SnapshotDeleted: None,
     /// The plan of a rollback is waiting for its confirmation.
-    AwaitingConfirmation: Some("Review `status.rollback`, then run the command in the message."),
+    AwaitingConfirmation: Some("Review `status.rollback`, or `status.report` for several Sites, then run the command in the message."),
     /// A rollback cannot be planned, or its plan was not confirmed in time. Nothing was changed.
     RollbackRefused: Some("Fix the cause in the message, then run the rollback again."),
     /// A rollback is in progress.
@@ -973,7 +973,7 @@ ReplicasMayDiverge: Some("Rebuild one replica at a time with the printed command
     AwaitingWave: None,
     /// A tenant has stopped serving during a recovery. Unless its volumes were replaced, it has its saved values back.
     StoppedServing: Some("Check the ID or the time that you gave, and fix the cause in the message."),
-    /// The recovery has left this serving tenant alone, because another one has stopped serving.
+    /// The recovery has left this tenant alone, because another one has stopped serving, or its rollback has failed.
     WaveStopped: Some("Fix the cause that the other Site's failure names, or repeat the command without that Site."),
     /// The circuit breaker is counting deletions, and has not tripped.
     Armed: None,

@@ -43,9 +43,14 @@ impl ClaimRule {
     }
 }
 
-/// Returns whether a name matches a pattern, in which a trailing `*` matches any suffix.
-pub(super) fn matches_pattern(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+/// Returns whether a name matches a pattern, in which `*` stands for any text.
+pub fn matches_pattern(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(inner) = name.strip_prefix(prefix).and_then(|it| it.strip_suffix(suffix)) else {
+        return false;
+    };
+    middle.split('*').try_fold(inner, |left, part| Some(left.split_once(part)?.1)).is_some()
 }
 
 /// A PVC of a backup, and where its data comes from after a restore.
@@ -79,5 +84,32 @@ impl VolumeSource {
     /// Returns whether the volume is known to contain the tenant's data.
     pub fn has_data(self) -> bool {
         matches!(self, Self::Original | Self::Snapshot | Self::Supplied)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_what_its_regular_expression_does() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut text = |letters: &str| {
+            String::from_iter(
+                (0..random.usize(..7))
+                    .filter_map(|_| random.choice(letters.bytes()))
+                    .map(char::from),
+            )
+        };
+        for _ in 0..500 {
+            let (pattern, name) = (text("ab**"), text("ab"));
+            let expression =
+                regex::Regex::new(&format!("^{}$", pattern.replace('*', ".*"))).unwrap();
+            assert_eq!(
+                matches_pattern(&pattern, &name),
+                expression.is_match(&name),
+                "{pattern} {name}"
+            );
+        }
     }
 }

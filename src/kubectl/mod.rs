@@ -137,10 +137,10 @@ enum Command {
     Unfreeze(unfreeze::Args),
     /// A lost Site, namespace, App or cluster, or one object: restore it from a backup.
     Restore(restore::Args),
-    /// Damaged data in a PVC: roll its volume back to a backup.
+    /// Damaged data in PVCs: roll the volumes of Sites back to their backups.
     ///
     /// Stops the workloads that use the volumes, keeps the current volumes, binds the restored ones
-    /// and starts the workloads again.
+    /// and starts the workloads again. Of several Sites, one goes first, and the others follow in waves.
     Rollback(rollback::Args),
     /// Lost files: restore them into a new PVC beside the current one.
     ///

@@ -1,22 +1,24 @@
 //! The `rollback` command: creates a Restore with `spec.rollback`, shows its plan and confirms it.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
+use super::ids::{Selection, Table};
 use super::outcome::{conclude, describe_result, report_result};
-use super::output::{print, say, show};
+use super::output::{is_for_programs, print, say, show};
 use super::restore::DataArgs;
 use super::restore_object::create;
 use super::session::{Session, with_operation};
 use super::view::reader::Reader;
-use super::{Exit, Interrupted, kinds};
-use crate::cli::terminal::{Interrupt, confirm, is_interactive};
+use super::{Exit, Interrupted, dry_run, kinds, restore};
+use crate::cli::terminal::{Interrupt, confirm, is_interactive, prompt};
 use crate::cli::times;
-use crate::kinds::format::quoted;
+use crate::kinds::format::{counted, quoted};
 use crate::kinds::{
     Backup, ClaimSource, Consistency, Restore, RestoreStatus, RollbackStage, RollbackStatus,
     RollbackVolume, TargetKind, Time, names,
@@ -26,18 +28,27 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// ID of the Site.
-    #[arg(value_name = "ID", required_unless_present = "undo")]
-    id: Option<String>,
+    /// IDs of the Sites.
+    #[arg(value_name = "ID", required_unless_present_any = ["undo", "file", "selector"])]
+    ids: Vec<String>,
+    /// File with one ID per line, or a table (CSV, TSV, .xlsx). Use - for standard input.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "ids")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    table: Table,
+    /// Label selector for the Sites.
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["ids", "file"])]
+    selector: Option<String>,
     /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, or `2026-11-20
-    /// 07:00` in your local time zone. Default: the newest backup.
+    /// 07:00` in your local time zone. Several Sites need it. Default: the newest backup.
     #[arg(long, value_name = "TIME", value_parser = times::at)]
     at: Option<Time>,
     /// Use this Backup.
-    #[arg(long, value_name = "NAME", conflicts_with = "at", value_parser = kinds::name::<Backup>)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["at", "file", "selector", "confirm"], value_parser = kinds::name::<Backup>)]
     backup: Option<String>,
-    /// Roll back only this PVC. Can be repeated. Default: every PVC that has a snapshot or a copy.
-    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = claim)]
+    /// Roll back only this PVC. Without a namespace, it applies to every Site, and `*` matches any characters.
+    /// Can be repeated. Default: every PVC that has a snapshot or a copy.
+    #[arg(long, value_name = "[NAMESPACE/]NAME", value_parser = pattern)]
     claim: Vec<String>,
     #[command(flatten)]
     data: DataArgs,
@@ -45,9 +56,12 @@ pub struct Args {
     /// that has no other source, gets an empty volume.
     #[arg(long)]
     accept_data_loss: bool,
-    /// Bind the volumes that this earlier rollback has kept.
-    #[arg(long, value_name = "RESTORE", conflicts_with_all = ["id", "at", "backup", "claim", "from", "storage_class"])]
+    /// Bind the volumes that this earlier rollback has kept, in all its Sites or in those that you name.
+    #[arg(long, value_name = "RESTORE", conflicts_with_all = ["at", "backup", "claim", "from", "storage_class"])]
     undo: Option<String>,
+    /// Do not ask, and carry out only the plan with this digest from --dry-run. Several Sites need it instead of --yes.
+    #[arg(long, value_name = "DIGEST", conflicts_with = "dry_run")]
+    confirm: Option<String>,
     #[command(flatten)]
     review: Review,
 }
@@ -79,12 +93,92 @@ pub fn claim(text: &str) -> Result<String> {
     }
 }
 
+fn pattern(text: &str) -> Result<String> {
+    match text.split('/').collect::<Vec<_>>()[..] {
+        ref parts @ ([_] | [_, _]) if !parts.contains(&"") => Ok(text.to_owned()),
+        _ => {
+            bail!("expected NAME or NAMESPACE/NAME, such as data-db-0, 'data-*' or acme/data-db-0")
+        }
+    }
+}
+
 pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
-    let spec = match &args.undo {
-        Some(earlier) => undo_spec(session, earlier).await?,
-        None => spec(session, args).await?,
+    let (file, selector) = (args.file.clone(), args.selector.clone());
+    let is_listed = file.is_none() && selector.is_none();
+    let selection = Selection { ids: args.ids.clone(), file, selector };
+    let ids = match is_listed && args.ids.is_empty() {
+        true => vec![],
+        false => selection.ids(session, TargetKind::Site, &args.table).await?,
     };
-    run(session, spec, json!({}), &args.review).await
+
+    // A script must work in the same way however many Sites its file or its selector has.
+    let is_single = is_listed && args.confirm.is_none();
+    match &args.undo {
+        Some(name) => {
+            let name = kinds::named::<Restore>(name).unwrap_or(name);
+            let earlier: Restore =
+                with_operation(session.all().get(name).await, "read the Restore")?;
+            match is_single && ids.is_empty() && !earlier.leads_rollbacks() {
+                true => run(session, undo_spec(&earlier)?, json!({}), &args.review).await,
+                false => run_for_several(session, way_back_spec(&earlier, ids)?, args).await,
+            }
+        }
+        None if is_single && ids.len() == 1 => {
+            run(session, spec(session, args, &ids).await?, json!({}), &args.review).await
+        }
+        None => run_for_several(session, spec(session, args, &ids).await?, args).await,
+    }
+}
+
+impl Review {
+    fn add_to(&self, spec: &mut Value) {
+        spec["includePurged"] = json!(self.include_purged);
+        if self.skip_safety_backup {
+            spec["data"]["skipSafetyBackup"] = json!(true);
+        }
+    }
+}
+
+/// Shows one plan for all Sites, asks for their number, and follows the Restore.
+async fn run_for_several(session: &Session, mut spec: Value, args: &Args) -> Result<Exit> {
+    let Review { dry_run: is_dry_run, yes, no_wait, .. } = args.review;
+    args.review.add_to(&mut spec);
+
+    spec["confirmPlan"] = json!(args.confirm);
+    if args.confirm.is_none() {
+        let plan = dry_run::plan(session, spec.clone(), true).await?;
+        let count = dry_run::consent_count(&plan);
+        let Some(digest) = plan.report.and_then(|it| it.digest) else {
+            say!("Nothing was changed.");
+            return Ok(Exit::Unsuccessful);
+        };
+        if is_dry_run {
+            say!(
+                "Nothing was changed. To carry out this plan, replace --dry-run with --confirm {digest}"
+            );
+            return Ok(Exit::Success);
+        }
+
+        let is_one = spec["source"]["sites"]["ids"][1].is_null();
+        if count > 0 && !(yes && is_one) {
+            if yes || !is_interactive() || is_for_programs() {
+                bail!(
+                    "a rollback of several Sites needs the digest of its plan. To carry it out, add --confirm {digest}"
+                );
+            }
+            say!("{} would give up all that was written since.", counted(count, "tenant"));
+            let question = "To roll them back, type their number:";
+            if tokio::task::spawn_blocking(|| prompt(question)).await?? != count.to_string() {
+                say!("Nothing was changed.");
+                return Ok(Exit::Unsuccessful);
+            }
+        }
+        spec["confirmPlan"] = json!(digest);
+    }
+
+    let metadata = json!({ "generateName": "rollback-" });
+    let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
+    restore::start(session, manifest, no_wait).await
 }
 
 /// Creates the Restore with this spec, confirms its plan and follows it.
@@ -94,11 +188,7 @@ pub async fn run(
     annotations: Value,
     args: &Review,
 ) -> Result<Exit> {
-    spec["includePurged"] = json!(args.include_purged);
-    if args.skip_safety_backup {
-        spec["data"]["skipSafetyBackup"] = json!(true);
-    }
-
+    args.add_to(&mut spec);
     if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
             "cannot ask for confirmation without a terminal. Review the plan with --dry-run, then pass --yes"
@@ -162,32 +252,53 @@ pub async fn source(
     })
 }
 
-async fn spec(session: &Session, args: &Args) -> Result<Value> {
-    let source =
-        source(session, args.id.as_deref().unwrap_or_default(), args.backup.as_ref(), args.at)
-            .await?;
+async fn spec(session: &Session, args: &Args, ids: &[String]) -> Result<Value> {
+    let source = match (ids, args.at) {
+        ([id], at) => source(session, id, args.backup.as_ref(), at).await?,
+        (_, Some(at)) => json!({ "sites": { "ids": ids, "atTime": at } }),
+        _ => bail!(
+            "a rollback of {} needs --at with a time before the damage, because their newest backups may have it",
+            counted(ids.len(), "Site")
+        ),
+    };
     let claims: Vec<Value> = args.claim.iter().map(|claim| json!({ "claim": claim })).collect();
     Ok(
         json!({ "source": source, "data": args.data.spec()?, "acceptDataLoss": args.accept_data_loss, "rollback": { "claims": claims } }),
     )
 }
 
-async fn undo_spec(session: &Session, name: &str) -> Result<Value> {
-    let name = kinds::named::<Restore>(name).unwrap_or(name);
-    let earlier: Restore = with_operation(session.all().get(name).await, "read the Restore")?;
-    let Some(plan) = earlier.status.and_then(|status| status.rollback) else {
-        bail!("Restore {name} is not a rollback. To list Restores, run `kubectl get restores`");
-    };
-    let kept = |it: &RollbackVolume| {
-        Some(json!({ "claim": it.claim, "volume": it.kept_volume.as_ref()? }))
-    };
-    let claims: Vec<Value> = plan.volumes.iter().filter_map(kept).collect();
+fn not_a_rollback(earlier: &Restore) -> anyhow::Error {
+    anyhow!(
+        "Restore {} is not a rollback. To list Restores, run `kubectl get restores`",
+        earlier.name_any()
+    )
+}
+
+/// It needs no backup store.
+fn undo_spec(earlier: &Restore) -> Result<Value> {
+    let plan = earlier.status.as_ref().and_then(|status| status.rollback.as_ref());
+    let plan = plan.ok_or_else(|| not_a_rollback(earlier))?;
+    let claims = plan.kept_claims();
     if claims.is_empty() {
-        bail!("Restore {name} has kept no volume, because its PVCs had none");
+        bail!("Restore {} has kept no volume, because its PVCs had none", earlier.name_any());
     }
     Ok(
         json!({ "source": { "sites": { "ids": [plan.site_id] } }, "rollback": { "claims": claims } }),
     )
+}
+
+/// Without `ids`, it covers all Sites of the earlier rollback.
+fn way_back_spec(earlier: &Restore, mut ids: Vec<String>) -> Result<Value> {
+    if ids.is_empty() {
+        let single =
+            earlier.status.iter().flat_map(|it| &it.rollback).map(|it| vec![it.site_id.clone()]);
+        let named = earlier.spec.source.sites.iter().map(|it| it.ids.clone());
+        ids = named.chain(single).next().unwrap_or_default();
+    }
+    if earlier.spec.rollback.is_none() || ids.is_empty() {
+        return Err(not_a_rollback(earlier));
+    }
+    Ok(json!({ "source": { "sites": { "ids": ids } }, "rollback": { "undo": earlier.name_any() } }))
 }
 
 /// Shows the plan and confirms it. Returns the result if the rollback does not start.

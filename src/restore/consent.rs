@@ -61,6 +61,9 @@ impl Write<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     hashes: BTreeSet<u64>,
+    /// The sum of those that an earlier run has made. They keep the digest valid for a repeat, and allow nothing.
+    #[serde(skip)]
+    made: u64,
 }
 
 impl Writes {
@@ -70,6 +73,19 @@ impl Writes {
 
     pub fn append(&mut self, mut other: Self) {
         self.hashes.extend(std::mem::take(&mut other.hashes));
+        self.made = self.made.wrapping_add(other.made);
+    }
+
+    pub fn into_made(self) -> Self {
+        Self { hashes: BTreeSet::new(), made: self.sum() }
+    }
+
+    pub fn covers(&self, other: &Self) -> bool {
+        self.hashes.is_superset(&other.hashes)
+    }
+
+    fn sum(&self) -> u64 {
+        self.hashes.iter().fold(self.made, |sum, it| sum.wrapping_add(*it))
     }
 
     pub fn has(&self, site: &str, key: &ObjectKey, write: Write<'_>) -> bool {
@@ -77,7 +93,7 @@ impl Writes {
     }
 
     pub fn digest(&self) -> String {
-        format!("{:016x}", self.hashes.iter().fold(0, |sum: u64, it| sum.wrapping_add(*it)))
+        format!("{:016x}", self.sum())
     }
 }
 
@@ -132,7 +148,7 @@ mod tests {
 
     #[test]
     fn forgets_the_oldest_plan() {
-        let plan = |number: usize| Writes { hashes: BTreeSet::from([number as u64]) };
+        let plan = |number: usize| Writes { hashes: BTreeSet::from([number as u64]), made: 0 };
         let mut all = Remembered::default();
         (0..=MAX_PLANS).for_each(|number| all.add(plan(number)));
 

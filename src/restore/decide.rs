@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use crate::kinds::{
+    ClaimResult, Command, Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis,
+    ObjectCounts, Reason, RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
+};
+use kube::ResourceExt;
+
 use super::estimate::{Estimate, Eta, Milestone};
 use super::job::{MAX_MESSAGE_BYTES, SitePhase, SiteReport};
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
 use crate::cluster::EventRecord;
 use crate::kinds::format::{counted, displayed};
-use crate::kinds::{
-    ClaimResult, Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis,
-    ObjectCounts, Reason, RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
-};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
@@ -83,7 +85,8 @@ pub fn report(
     let mut counts = SiteCounts { total: len(sites), ..Default::default() };
     let mut objects = ObjectCounts::default();
     let mut waits = vec![];
-    let pointless = as_pointless_revert(sites);
+    let is_rollback = facts.restore.leads_rollbacks();
+    let pointless = if is_rollback { None } else { as_pointless_revert(sites) };
     for site in pointless.as_deref().unwrap_or(sites) {
         objects.total += site.total;
         objects.done += site.done.min(site.total);
@@ -179,12 +182,20 @@ pub fn report(
         notes.push(EventRecord::warning(Reason::DiskMissing, first.join("; ")));
     }
     let progress = format!("{} of {} sites verified{volume_note}", counts.verified, counts.total);
+    let way_back = match is_rollback && (counts.verified > 0 || !status.volumes.is_empty()) {
+        true => {
+            format!("; to undo, run `{}`", Command::Undo { restore: &facts.restore.name_any() })
+        }
+        false => String::new(),
+    };
     let cancelled = facts.restore.spec.cancel;
     let ended = counts.queued == 0 && counts.restoring == 0;
     let conditions = &mut status.conditions;
     let generation = facts.restore.metadata.generation;
     if ended {
-        let (reason, message) = if counts.failed == 0 {
+        let (reason, message) = if counts.failed == 0 && is_rollback {
+            (Reason::RolledBack, format!("{progress}{way_back}"))
+        } else if counts.failed == 0 {
             let (objects, notices) = (counted(objects.done, "object"), counted(notices, "notice"));
             (Reason::Verified, format!("{progress}, {objects}; {notices}"))
         } else {
@@ -198,7 +209,8 @@ pub fn report(
                      spec.exclude or --exclude, then create a new Restore)"
                 ),
             };
-            let message = format!("{progress}{lost}{incomplete}: see status.failures; {first}");
+            let message =
+                format!("{progress}{lost}{incomplete}: see status.failures; {first}{way_back}");
             let reason = if cancelled { Reason::CancelledByUser } else { Reason::PartiallyFailed };
             (reason, message)
         };

@@ -24,13 +24,14 @@ pub struct Tenant<'a> {
     pub seconds: i64,
 }
 
-/// Whether a Restore promises that its tenants serve. One of named objects or PVCs, of an App or into a new PVC
+/// Whether a Restore promises that its tenants serve. One of named objects, of named PVCs of one Site, of an App or into a new PVC
 /// promises only those.
 pub fn answers_for_tenant(restore: &Restore) -> bool {
     let spec = &restore.spec;
     restore.metadata.owner_references.as_ref().is_none_or(Vec::is_empty)
         && spec.include.is_none()
-        && spec.rollback.as_ref().is_none_or(|it| it.claims.is_empty())
+        && (spec.rollback.as_ref().is_none_or(|it| it.claims.is_empty())
+            || restore.leads_rollbacks())
         && spec.volume.is_none()
         && spec.source.apps.is_none()
         && spec.source.drill.is_none()

@@ -132,6 +132,8 @@ pub enum JobScope {
     Site,
     /// One App, restored into an existing site.
     App(CataloguedApp),
+    /// The volumes of an existing site, which a rollback of its own replaces.
+    Rollback,
     /// The site in scratch namespaces. No Site is created or updated.
     Drill { drill_uid: String },
 }

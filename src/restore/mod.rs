@@ -22,6 +22,7 @@ mod gate;
 pub mod health;
 mod history;
 mod job;
+mod mass_rollback;
 mod members;
 mod memory_budget;
 pub(crate) mod metrics;
@@ -69,7 +70,7 @@ use consent::Writes;
 use decide::{Decision, Step};
 use job::SiteReport;
 use objects::snapshot_contents::Contents;
-use registry::{Reconciler, RunState, RunStates};
+use registry::{CANCELLED, Reconciler, RunState, RunStates};
 use scheduler::cancellation::Cancellation;
 use scheduler::forecast::{self, Forecast};
 use scheduler::state::{ProgressUpdate, Scheduler};
@@ -130,7 +131,10 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
         .await;
     }
     let idle = history::record(ctx, &reconciler.store, &facts.restore).await;
-    if facts.restore.spec.rollback.is_some() || facts.restore.spec.volume.is_some() {
+    let leads_rollbacks = facts.restore.leads_rollbacks();
+    if facts.restore.spec.rollback.is_some() && !leads_rollbacks
+        || facts.restore.spec.volume.is_some()
+    {
         let (has_ended, mut context) =
             (facts.restore.has_ended(), reconciler.context(&uid, &facts.restore));
         // These poll every second, so they must not list all volumes each time.
@@ -150,6 +154,12 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     }
     let had_ended = facts.restore.has_ended();
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
+    if leads_rollbacks && !had_ended && !began {
+        let context = reconciler.context(&uid, &facts.restore);
+        if let Some(action) = Box::pin(dry_run::review::review(context, &facts)).await? {
+            return Ok(action);
+        }
+    }
     let mut confirmed = None;
     if !had_ended && !facts.restore.spec.cancel {
         match Box::pin(reconciler.confirmed(&uid, &facts)).await {
@@ -264,6 +274,7 @@ impl Reconciler {
             references: Arc::default(),
             addresses: Default::default(),
             journal_settled: Arc::default(),
+            undone: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
             confirmed: None,
@@ -280,7 +291,7 @@ impl Reconciler {
         uid: &str,
         facts: &Facts,
     ) -> Result<Option<Arc<Writes>>, SourceError> {
-        let Some(digest) = &facts.restore.spec.confirm_plan else { return Ok(None) };
+        let Some(digest) = facts.restore.confirmation() else { return Ok(None) };
         let stored = self.store.confirmed_writes(uid).await.map_err(|it| store_error(&it))?;
         let has_begun = facts.restore.status.as_ref().is_some_and(|it| it.start_time.is_some());
         if stored.is_some() || has_begun {
@@ -317,6 +328,8 @@ impl Reconciler {
         let mut forecast = state.forecast.lock().await;
         let forecast = match &mut *forecast {
             Some(forecast) => forecast,
+            // The timings of restores say nothing about a rollback.
+            none if facts.restore.leads_rollbacks() => none.insert(Forecast::from(&[], false)),
             none => {
                 let drill = facts.restore.spec.source.drill.is_some();
                 let may_fill = scope.jobs.iter().any(|job| context.may_fill(job));
@@ -337,7 +350,18 @@ impl Reconciler {
         let cancellation = Cancellation::default();
         let mut cancellable = context.clone();
         cancellable.cluster.client = cancellation.client(&context.cluster.client);
-        let stop = || self.stop_cause(&context.restore, &context.uid);
+        let leads_rollbacks = facts.restore.leads_rollbacks();
+        let stop = || match self.stop_cause(&context.restore, &context.uid) {
+            // The result must say how each running rollback has ended.
+            Some(CANCELLED) if leads_rollbacks => {
+                context.turns.cancel();
+                None
+            }
+            cause => cause,
+        };
+        if facts.restore.spec.cancel {
+            context.turns.cancel();
+        }
         let (sender, mut receiver) = watch::channel(ProgressUpdate::default());
         let reporter = async {
             while receiver.changed().await.is_ok() {
@@ -379,7 +403,7 @@ impl Reconciler {
         };
         let (result, ()) = tokio::join!(scheduler, reporter);
         result?;
-        if cancellation.is_cancelled() {
+        if cancellation.is_cancelled() || context.turns.is_cancelled() {
             // Read the Restore again to find out whether it was cancelled or deleted.
             let Some(now) = observe::observe(&self.ctx, &self.store, &context.restore).await?
             else {
@@ -394,6 +418,7 @@ impl Reconciler {
         let update = ProgressUpdate::of(&scope.jobs, sites, forecast);
         let decision = self.report_progress(facts, scope, &state, update).await?;
         if decision.requeue.is_none()
+            && !leads_rollbacks
             && let Some(run) = forecast.timings(&facts.restore, &context.uid, sites)
         {
             forecast::record_accuracy(&self.ctx.metrics, &run);

@@ -19,6 +19,8 @@ use crate::data::Movers;
 use crate::kinds::{Restore, Time};
 use crate::store::Store;
 
+pub const CANCELLED: &str = "cancelled";
+
 /// The state of each Restore, by UID. It is only a cache, and can be rebuilt from the cluster.
 pub type RunStates = Arc<Mutex<HashMap<String, RunState>>>;
 
@@ -64,7 +66,7 @@ impl Reconciler {
                 && Resource::meta(&**live).deletion_timestamp.is_none()
         });
         let Some(live) = live else { return Some("deleted") };
-        live.0.as_ref().is_ok_and(|restore| restore.spec.cancel).then_some("cancelled")
+        live.0.as_ref().is_ok_and(|restore| restore.spec.cancel).then_some(CANCELLED)
     }
 
     pub async fn update_gauges(&self) {

@@ -36,7 +36,9 @@ impl HasLane for Restore {
     fn lane(&self) -> Lane {
         if self.spec.dry_run {
             Lane::DryRun
-        } else if self.spec.rollback.is_some() || self.spec.volume.is_some() {
+        } else if self.spec.rollback.is_some() && !self.leads_rollbacks()
+            || self.spec.volume.is_some()
+        {
             Lane::Rollback
         } else {
             Lane::Work

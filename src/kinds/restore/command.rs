@@ -38,6 +38,11 @@ pub(crate) enum Command<'a> {
         at: Time,
         claims: Vec<String>,
     },
+    /// Repeats a rollback of several Sites for these.
+    RollbackOf {
+        ids: Vec<&'a str>,
+        spec: &'a RestoreSpec,
+    },
     /// Binds the volumes that these PVCs had in that backup. A terminating PVC keeps its own, and needs no time.
     Rebind {
         id: &'a str,
@@ -121,6 +126,10 @@ impl fmt::Display for Command<'_> {
             Self::Rollback { id, at, claims } => {
                 of_site("rollback", id, Some(*at)) + &each("claim", claims)
             }
+            Self::RollbackOf { ids, spec } => {
+                let ids = Vec::from_iter(ids.iter().map(|it| site_argument(it))).join(" ");
+                format!("{PLUGIN} rollback {ids}{}", rollback_flags(spec))
+            }
             Self::Rebind { id, at, claims } => {
                 of_site("rollback", id, *at) + &each("claim", claims) + " --from=volume"
             }
@@ -158,6 +167,16 @@ impl fmt::Display for Command<'_> {
             }
         })
     }
+}
+
+fn rollback_flags(spec: &RestoreSpec) -> String {
+    let rollback = spec.rollback.clone().unwrap_or_default();
+    let at = spec.source.sites.as_ref().and_then(|it| it.at_time);
+
+    let mut text = String::from_iter(at.map(|it| format!(" --at {it}")));
+    text.extend(rollback.undo.map(|it| format!(" --undo {it}")));
+    text.extend(rollback.claims.iter().map(|it| format!(" --claim {}", shell_word(&it.claim))));
+    text + &restore_flags(&RestoreSpec { dry_run: false, ..spec.clone() }).0
 }
 
 /// Returns the flags of `restore` for the options of a spec, and whether they express all of them.

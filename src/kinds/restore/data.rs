@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube::KubeSchema;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use super::claims::ClaimResult;
 use crate::kinds::nullable;
 use crate::kinds::snapshots::Consistency;
 use crate::kinds::time::Time;
+use crate::kinds::volumes::matches_pattern;
 
 /// Where a Restore takes the data of PVCs from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,9 +69,11 @@ pub enum DataSource {
     Store,
 }
 
-/// Replaces the volumes of an existing Site, instead of restoring missing objects.
+/// Replaces the volumes of existing Sites, instead of restoring missing objects.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.claims) || self.claims.all(it, !has(it.volume) || it.claim.contains('/') && !it.claim.contains('*'))").message("a claim with a volume must be one PVC, as namespace/name"))]
+#[x_kube(validation = Rule::new("has(self.undo) == has(oldSelf.undo) && (!has(self.undo) || self.undo == oldSelf.undo)").message("undo is immutable; create a new Restore"))]
 pub struct Rollback {
     /// The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot or a copy in the
     /// backup is rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
@@ -80,25 +84,61 @@ pub struct Rollback {
     )]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub claims: Vec<RollbackClaim>,
-    /// Set this to `status.rollback.digest` to start the rollback. Nothing is changed before that.
+    /// Set this to the digest of the plan to start the rollback. That is `status.rollback.digest`, or
+    /// `status.report.digest` for several Sites and for `undo`. Nothing is changed before that.
     /// A plan that is not confirmed expires after one hour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 71))]
     pub confirm: Option<String>,
+    /// The name of an earlier rollback. The Sites in `source.sites.ids` get the volumes that it has kept. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[-.a-z0-9]+$"))]
+    pub undo: Option<String>,
+    /// While this is true, the rollback of one Site fills its new volumes, and stops no workload. A rollback of several
+    /// Sites sets it for each of them until its wave begins. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub prepare_only: bool,
+}
+
+impl Rollback {
+    /// Whether it uses no data of a backup.
+    pub fn binds_only_volumes(&self) -> bool {
+        self.undo.is_some()
+            || !self.claims.is_empty() && self.claims.iter().all(|it| it.volume.is_some())
+    }
 }
 
 /// A PVC to roll back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RollbackClaim {
-    /// The PVC, as `namespace/name`.
-    #[schemars(length(max = 317), regex(pattern = r"^[-a-z0-9]+/[-.a-z0-9]+$"))]
+    /// The PVC, as `namespace/name`, or as a name in any namespace of the Site. In a name, `*` matches any characters.
+    /// Example: `data-*-0`.
+    #[schemars(length(max = 317), regex(pattern = r"^([-a-z0-9]+/)?[-.a-z0-9*]+$"))]
     pub claim: String,
     /// A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. The
     /// PVC is created if it is missing. If every entry names a volume, the Site needs no backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[-.a-z0-9]+$"))]
     pub volume: Option<String>,
+}
+
+impl RollbackClaim {
+    /// Whether it can stand for other PVCs than one of that name.
+    pub fn is_pattern(&self) -> bool {
+        !self.claim.contains('/') || self.claim.contains('*')
+    }
+
+    /// `claim` is `namespace/name`.
+    pub fn matches(&self, claim: &str) -> bool {
+        let name =
+            claim.split_once('/').filter(|_| !self.claim.contains('/')).map_or(claim, |it| it.1);
+        matches_pattern(&self.claim, name)
+    }
 }
 
 /// The plan and the progress of a rollback.
@@ -151,7 +191,7 @@ pub struct RollbackStatus {
     /// Why the rollback is being reverted, or was reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_cause: Option<String>,
-    /// What the last reconcile has waited for, if the rollback may give up on that: `Write`, `Claims` or `Service`.
+    /// What the last reconcile has waited for, if that matters to the next one: `Write`, `Claims`, `Service` or `Wave`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<RollbackWait>,
     /// The UID of the earlier rollback whose end this one waits for, having checked its plan against that one's result.
@@ -168,6 +208,8 @@ pub enum RollbackWait {
     Claims,
     /// Its workloads are ready, but a Service has no endpoint.
     Service,
+    /// Its new volumes are ready, and `spec.rollback.prepareOnly` is set.
+    Wave,
 }
 
 /// The recorded state in the plan of a rollback.
@@ -208,6 +250,12 @@ pub struct RollbackStateObject {
 }
 
 impl RollbackStatus {
+    /// Returns the PVCs with the volumes that they had before.
+    pub fn kept_claims(&self) -> Vec<RollbackClaim> {
+        let kept = self.volumes.iter().filter(|it| it.kept_volume.is_some());
+        kept.map(|it| RollbackClaim { claim: it.claim.clone(), volume: it.kept_volume.clone() })
+            .collect()
+    }
     /// Returns the objects whose recorded state goes back.
     pub fn state_objects(&self) -> Vec<String> {
         self.state.iter().flat_map(|it| &it.objects).map(|it| it.object.clone()).collect()

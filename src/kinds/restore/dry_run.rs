@@ -60,13 +60,16 @@ pub struct DryRunReport {
     /// The number of serving Sites from which the plan removes objects.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub reduced_sites: i64,
-    /// The number of tenants without a symptom that the undo changes only with `spec.confirmPlan`.
+    /// The number of tenants that are changed only with the digest: those of a rollback, and those without a symptom in an undo.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub consent_count: i64,
-    /// The first 20 of them.
+    /// The first 20 of those in an undo.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consent: Vec<TenantConsent>,
-    /// Identifies the writes of the plan, for `spec.confirmPlan`.
+    /// The size of the new volumes of a rollback. They come on top of the current ones, which are kept.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub extra_bytes: i64,
+    /// Identifies the writes of the plan, for `spec.confirmPlan`. A refused rollback has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     /// The plans of the Sites. Those that are alike share an item, and so do all beyond the first 50 items.
@@ -113,6 +116,9 @@ pub struct PlannedSites {
     /// The time of the oldest copy or snapshot among those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_time: Option<Time>,
+    /// For a rollback, the longest time that one of them has worked since the data that it gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_up_seconds: Option<i64>,
 }
 
 /// The objects of one kind with one outcome in the plan of a Site.

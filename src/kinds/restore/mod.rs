@@ -47,7 +47,7 @@ use crate::kinds::time::Time;
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
          back. It overwrites an object only if `spec.revert`, `spec.replace`, `source.recycleBin.entries` or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of \
-         an existing Site instead, and keeps the previous ones.",
+         existing Sites instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
         type_ = "integer",
@@ -115,10 +115,12 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef) || has(self.source.recycleBin)").message("include and exclude require the source deletionRequestRef, backupRefs, sites or recycleBin"))]
 #[x_kube(validation = Rule::new("(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')").message("onConflict is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) && (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) == (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) && (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) == (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) && oldSelf.data.skipSafetyBackup)").message("data is immutable; create a new Restore"))]
-#[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm can be changed; create a new Restore"))]
-#[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("rollback requires exactly one Site ID or Backup as the source, and no include or exclude"))]
+#[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm and rollback.prepareOnly can be changed; create a new Restore"))]
+#[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && !has(self.report) && (has(self.source.sites) || self.source.?backupRefs.orValue([]).size() == 1)").message("rollback requires source.sites or exactly one Backup as the source, and no include, exclude or report"))]
+#[x_kube(validation = Rule::new("!has(self.rollback) || has(self.rollback.undo) || !has(self.source.sites) || self.source.sites.ids.size() == 1 || has(self.source.sites.atTime)").message("a rollback of several Sites requires source.sites.atTime, because their newest backups may have the damage"))]
+#[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.rollback.undo) || !has(self.rollback.claims) && has(self.source.sites) && !has(self.source.sites.atTime)").message("rollback.undo requires source.sites.ids, and no atTime or rollback.claims"))]
 #[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
-#[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)").message("dryRun cannot be used with rollback, which shows its own plan, or with a drill"))]
+#[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.source.drill) && (!has(self.rollback) || has(self.source.sites))").message("dryRun cannot be used with a drill, or with the rollback to a named Backup, which shows its own plan"))]
 #[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && (has(self.source.sites) && self.source.sites.ids.size() == 1 || has(self.source.store) && self.report.type == 'Backups')").message("report requires dryRun: true and exactly one ID in source.sites, or source.store for the type Backups"))]
 #[x_kube(validation = Rule::new("!(has(self.replace) && self.replace) || !has(self.include) && !has(self.source.recycleBin) && !has(self.source.apps)").message("replace applies only to whole Sites; use revert for single objects"))]
 #[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
@@ -231,9 +233,9 @@ pub struct RestoreSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub data: Option<RestoreData>,
-    /// Rolls the volumes of one existing Site back to the backup. The workloads that use them are
+    /// Rolls the volumes of existing Sites back to their backups. The workloads that use them are
     /// stopped, the current volumes are kept, and no other object is restored. The operator writes a
-    /// plan to `status.rollback` and waits for its confirmation. Example: `{}`.
+    /// plan to `status.rollback`, or to `status.report` for several Sites, and waits for its confirmation. Example: `{}`.
     #[serde(
         default,
         deserialize_with = "nullable::given",
@@ -455,6 +457,27 @@ pub enum RestoreStore {
 }
 
 impl Restore {
+    /// Whether it starts one rollback for each of its Sites, instead of being one.
+    pub fn leads_rollbacks(&self) -> bool {
+        let RestoreSpec { source, rollback: Some(rollback), dry_run, confirm_plan, .. } =
+            &self.spec
+        else {
+            return false;
+        };
+        let has_several = source.sites.as_ref().is_some_and(|it| it.ids.len() > 1);
+        let is_part =
+            self.metadata.owner_references.iter().flatten().any(|it| it.kind == "Restore");
+        source.sites.is_some()
+            && !is_part
+            && (has_several || *dry_run || confirm_plan.is_some() || rollback.undo.is_some())
+    }
+
+    /// Returns the digest that the user has given for the plan of all its Sites.
+    pub fn confirmation(&self) -> Option<&String> {
+        let of_rollback = self.spec.rollback.as_ref().and_then(|it| it.confirm.as_ref());
+        self.spec.confirm_plan.as_ref().or(of_rollback)
+    }
+
     /// Returns whether the Restore has finished, successfully or not.
     pub fn has_ended(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.completion_time.is_some())

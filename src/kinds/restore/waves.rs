@@ -24,7 +24,7 @@ pub struct RecoveryWaves {
 pub struct WatchedTenant {
     /// When its first write was due.
     pub start_time: Time,
-    /// How long it must serve after the last write.
+    /// How long it must serve after the last write. It is 0 in the rollback of a tenant that was down.
     pub watch_seconds: i64,
     /// True if it had damage already, so that only an outage counts against the recovery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

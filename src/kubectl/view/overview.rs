@@ -142,13 +142,10 @@ pub fn progress(restore: &Restore, reader: &Reader) -> String {
         return format!("looking up {source}{}", waiting.unwrap_or_default());
     };
     let objects = status.objects.unwrap_or_default();
-    let mut text = format!(
-        "{} of {} verified, {} of {} restored",
-        sites.verified,
-        counted(sites.total, "Site"),
-        objects.done,
-        counted(objects.total, "object"),
-    );
+    let mut text = format!("{} of {} verified", sites.verified, counted(sites.total, "Site"));
+    if restore.spec.rollback.is_none() {
+        text += &format!(", {} of {} restored", objects.done, counted(objects.total, "object"));
+    }
     if sites.failed > 0 {
         text += &format!(", {} failed", counted(sites.failed, "Site"));
     }

@@ -49,7 +49,8 @@ impl Recovered {
 }
 
 fn headline(restore: &Restore, status: &RestoreStatus) -> String {
-    let is_single = restore.spec.rollback.is_some() || restore.spec.volume.is_some();
+    let is_single = restore.spec.rollback.is_some() && !restore.leads_rollbacks()
+        || restore.spec.volume.is_some();
     let counts = status.sites.as_ref().filter(|it| it.total > 0);
     match counts.filter(|_| !is_single || !status.failures.is_empty()) {
         Some(it) => format!(

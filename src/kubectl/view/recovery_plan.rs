@@ -7,7 +7,7 @@ use super::recovery::{MAX_ROWS, files};
 use super::screen::{self, Alike};
 use super::{report, tasks};
 use crate::cli::text::printable;
-use crate::kinds::format::{counted, listed, with_command};
+use crate::kinds::format::{counted, listed, size, with_command};
 use crate::kinds::{
     ClaimSource, DryRunReport, ObjectGroup, ObjectOutcome, PlannedObjects, PlannedSites,
     RestoreFailure, RestoreStatus,
@@ -27,7 +27,28 @@ pub fn render(status: &RestoreStatus, is_wide: bool, reader: &Reader) -> String 
         true => details(status, &report.totals(), reader),
         false => summary(status, report.sites.as_deref().unwrap_or_default(), reader),
     };
-    impact + &plan + &consent(&report)
+    impact + &storage(&report) + &plan + &consent(&report)
+}
+
+fn storage(report: &DryRunReport) -> String {
+    match report.extra_bytes {
+        0 => String::new(),
+        bytes => format!(
+            "It keeps the current volumes, so it needs {} of further storage.\n",
+            size(bytes)
+        ),
+    }
+}
+
+/// Rounds to minutes, hours or days.
+fn given_up(seconds: i64) -> String {
+    let (unit, noun) = match seconds {
+        ..7200 => (60, "minute"),
+        7200..172_800 => (3600, "hour"),
+        _ => (86_400, "day"),
+    };
+    let count = (seconds + unit / 2) / unit;
+    format!("gives up {} of work", counted(count.max(1), noun))
 }
 
 /// Shows the tenants without a symptom. It comes last, so that it stands beside the question.
@@ -100,6 +121,7 @@ fn summary(status: &RestoreStatus, planned: &[PlannedSites], reader: &Reader) ->
         let files = files(&it.sources.iter().copied().collect(), it.data_time, reader);
         let is_empty = it.sources.contains(&ClaimSource::Empty);
         files.into_iter().for_each(|it| parts.insert(if is_empty { 0 } else { parts.len() }, it));
+        parts.splice(..0, it.given_up_seconds.map(given_up));
         Alike {
             sites: it.sites.clone(),
             count: it.site_count as usize,
@@ -118,7 +140,10 @@ fn summary(status: &RestoreStatus, planned: &[PlannedSites], reader: &Reader) ->
 
     let mut text = String::new();
     if !groups.is_empty() {
-        text += &screen::table(reader, &["SITE", "PLAN"], screen::rows(&groups, MAX_ROWS));
+        // No part of a rollback's row may be cut.
+        let is_rollback = planned.iter().any(|it| it.given_up_seconds.is_some());
+        let table = if is_rollback { screen::wrapping_table } else { screen::table };
+        text += &table(reader, &["SITE", "PLAN"], screen::rows(&groups, MAX_ROWS));
     }
     let mut remarks = tasks::of_status(status);
     remarks.extend(tasks::of_plan(status));

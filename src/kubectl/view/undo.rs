@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::reader::Reader;
 use crate::kinds::format::site_argument;
-use crate::kinds::{ObjectSelector, Restore, Time, UndoSource};
+use crate::kinds::{Command, ObjectSelector, Restore, Time, UndoSource};
+use kube::ResourceExt as _;
 
 /// The journal sees a write within this time.
 const WATCH_DELAY_SECONDS: i64 = 2;
@@ -20,8 +21,15 @@ pub fn period(source: &UndoSource, since: Time, reader: &Reader) -> String {
     format!("{what} from {} until {until}:", time(since))
 }
 
-/// Returns the command that reverses an undo of changes, whose writes are in the journal too.
+/// Returns the command that reverses a rollback of several Sites, or an undo of changes, whose writes are in the journal too.
 pub fn reversal(restore: &Restore) -> Option<String> {
+    if restore.leads_rollbacks() {
+        let status = restore.status.as_ref()?;
+        let has_changed = !status.volumes.is_empty() || !status.verified_sites.is_empty();
+        let command = Command::Undo { restore: &restore.name_any() };
+        return has_changed.then(|| format!("To give these Sites their previous volumes, or only those that you name, run:\n  {command}\n"));
+    }
+
     // The undo of entries is an entry itself.
     let source =
         restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes && it.entries.is_none())?;

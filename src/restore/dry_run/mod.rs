@@ -5,6 +5,8 @@ mod diff;
 mod groups;
 mod rehearsal;
 mod report;
+pub mod review;
+mod rollback;
 mod site;
 mod sites;
 mod tally;
@@ -19,9 +21,10 @@ use serde_json::{Value, json};
 use tower::BoxError;
 
 use self::report::{Listed, Report, Row};
+
 use self::tally::Tally;
 use super::consent::{Remembered, Writes};
-use super::job::{Job, SitePhase, failure};
+use super::job::{Job, JobScope, SitePhase, failure};
 use super::plan::wording::nothing_to_revert;
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
@@ -158,7 +161,7 @@ async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes
         notices.extend(context.read_policies().await.unwrap_or_default());
     }
 
-    let failures = match (&facts.restore.spec.volume, source::scope(facts)) {
+    let mut failures = match (&facts.restore.spec.volume, source::scope(facts)) {
         (Some(volume), _) => {
             let key = new_claim::key(volume);
             match new_claim::preview(context, facts).await {
@@ -188,11 +191,23 @@ async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes
     notices.extend(context.policy_notices().await);
     report.groups.report.confirm = facts.choice.iter().flatten().find_map(|it| it.confirm.clone());
 
+    if facts.restore.leads_rollbacks()
+        && let Some(running) = rollback::running_already(context, &facts.restore).await
+    {
+        failures = vec![running];
+    }
+    let mut summary = report.summary();
+    if facts.restore.leads_rollbacks() && !failures.is_empty() {
+        summary.digest = None;
+        let others = rollback::for_the_others(facts, &failures);
+        failures.splice(1..1, others);
+    }
+
     let status = RestoreStatus {
         failures,
         notices,
         volumes: super::decide::limited(&report.volumes),
-        report: Some(report.summary()),
+        report: Some(summary),
         undo: Some(report.groups.finish()),
         ..RestoreStatus::default()
     };
@@ -222,7 +237,9 @@ async fn plan_sites(
     let mut is_pointless = true;
     while let Some((at, (listed, more))) = plans.next().await {
         is_pointless &= listed.is_pointless;
-        report.add_site(&jobs[at].name, listed);
+        if more.is_empty() || jobs[at].scope != JobScope::Rollback {
+            report.add_site(&jobs[at].name, listed);
+        }
         failures.extend(more);
     }
 
@@ -238,7 +255,11 @@ async fn plan_site(
     existing: &ExistingSites,
 ) -> (Listed, Vec<RestoreFailure>) {
     let mut listed = Listed::default();
-    let failures = match site::list(context, job, existing, &mut listed).await {
+    let result = match job.scope {
+        JobScope::Rollback => Box::pin(rollback::list(context, job, &mut listed)).await,
+        _ => site::list(context, job, existing, &mut listed).await,
+    };
+    let failures = match result {
         Ok(()) => vec![],
         Err(Interrupted::Failed(failures)) => failures,
         Err(Interrupted::Waiting(reason, why)) => {

@@ -62,6 +62,9 @@ pub struct Listed {
     /// Whether it is a revert to what the objects have already.
     pub is_pointless: bool,
     pub consent: Option<TenantConsent>,
+    /// For a rollback, how long the tenant has worked since the data that it gets.
+    pub given_up_seconds: Option<i64>,
+    pub extra_bytes: i64,
 }
 
 #[derive(Default)]
@@ -75,6 +78,7 @@ pub struct Report {
     interrupted_sites: i64,
     reduced_sites: i64,
     consent_count: i64,
+    extra_bytes: i64,
     consent: Vec<TenantConsent>,
 }
 
@@ -84,7 +88,8 @@ impl Report {
             self.sites.add(&row.key, row.outcome);
             self.add(row);
         }
-        self.sites.end_site(name, &listed.volumes);
+        self.sites.end_site(name, &listed.volumes, listed.given_up_seconds);
+        self.extra_bytes += listed.extra_bytes;
         self.groups.report.sites += 1;
 
         self.volumes.append(&mut listed.volumes);
@@ -92,7 +97,8 @@ impl Report {
         self.writes.append(listed.writes);
         self.interrupted_sites += i64::from(listed.is_interrupted);
         self.reduced_sites += i64::from(listed.is_reduced);
-        self.consent_count += i64::from(listed.consent.is_some());
+        self.consent_count +=
+            i64::from(listed.consent.is_some() || listed.given_up_seconds.is_some());
         self.consent.extend(listed.consent);
         self.consent.truncate(MAX_CONSENTS);
     }
@@ -127,6 +133,7 @@ impl Report {
             interrupted_sites: self.interrupted_sites,
             reduced_sites: self.reduced_sites,
             consent_count: self.consent_count,
+            extra_bytes: self.extra_bytes,
             consent: std::mem::take(&mut self.consent),
             ..DryRunReport::default()
         }

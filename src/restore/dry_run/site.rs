@@ -16,6 +16,7 @@ use crate::restore::plan;
 use crate::restore::plan::live::Live;
 use crate::restore::plan::reads::{Answer, Observed};
 use crate::restore::plan::value::{SitePlan, State, Step};
+use crate::restore::rollback::method_for;
 use crate::restore::serving::survey;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::{AttemptProgress, Interrupted, Preparation};
@@ -24,6 +25,7 @@ use crate::restore::site::namespaces::{self, NamespaceStates, adopted};
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::restart::held;
 use crate::restore::site::{later_events, results};
+use crate::restore::volume::facts::Stop;
 
 const MAX_ATTEMPTS: usize = 3;
 
@@ -256,6 +258,16 @@ async fn list_consequences(
         listed.rows.push(
             Row::new(&ObjectKey::new(names::GROUP, "Backup", None, &claim), Create, why).warning(),
         );
+    }
+
+    if !planned.saves.is_empty() && !context.options.skips_safety {
+        if let Err(Stop::Failed(reason, why)) = method_for(context, &planned.saves).await {
+            return Err(Interrupted::failed(job, reason, why));
+        }
+        let why = "keeps newer data than another member gets, and is saved first";
+        let row =
+            |claim: &String| Row::new(&ObjectKey::of_claim(claim), Skip, why).warning().uncounted();
+        listed.rows.extend(planned.saves.iter().map(row));
     }
 
     listed.volumes.clone_from(&planned.volumes);

@@ -13,7 +13,7 @@ const MAX_NAME_BYTES: usize = 63;
 
 /// The number of objects by outcome and kind, with the name of a single one.
 type Objects = BTreeMap<(ObjectOutcome, String), (i64, Option<String>)>;
-type Likeness = (Vec<(ObjectOutcome, String, i64)>, BTreeSet<ClaimSource>);
+type Likeness = (Vec<(ObjectOutcome, String, i64)>, BTreeSet<ClaimSource>, Option<u32>);
 
 #[derive(Default)]
 pub struct SitePlans {
@@ -32,11 +32,13 @@ impl SitePlans {
     }
 
     /// The objects since the last call were those of this Site.
-    pub fn end_site(&mut self, name: &str, volumes: &[ClaimResult]) {
+    pub fn end_site(&mut self, name: &str, volumes: &[ClaimResult], given_up_seconds: Option<i64>) {
         let objects = std::mem::take(&mut self.current);
         let sources = BTreeSet::from_iter(volumes.iter().map(|it| it.source));
         let counts = objects.iter().map(|((outcome, kind), it)| (*outcome, kind.clone(), it.0));
-        let likeness = Some((counts.collect(), sources.clone()));
+        // A tenant that gives up a week must not hide among those that give up a night.
+        let magnitude = given_up_seconds.map(|it| (it / 3600).checked_ilog2().unwrap_or(0));
+        let likeness = Some((counts.collect(), sources.clone(), magnitude));
         let likeness = likeness.filter(|it| {
             self.plans.len() < MAX_PLANS || self.plans.contains_key(&Some(it.clone()))
         });
@@ -53,6 +55,7 @@ impl SitePlans {
         plan.sources = Vec::from_iter(&sources | &plan.sources.iter().copied().collect());
         let saved = volumes.iter().filter(|it| it.source.is_saved()).filter_map(|it| it.time);
         plan.data_time = saved.chain(plan.data_time).min();
+        plan.given_up_seconds = plan.given_up_seconds.max(given_up_seconds);
     }
 
     pub fn finish(self) -> Vec<PlannedSites> {

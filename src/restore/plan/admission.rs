@@ -10,7 +10,6 @@ use crate::cluster::objects::outline::{Outline, Role};
 use crate::kinds::Reason;
 use crate::kinds::format::shell_word;
 use crate::restore::action::Action;
-use crate::restore::archive::plan::is_named;
 use crate::restore::gate::decide::{Permit, judge};
 use crate::restore::gate::facts::{ForeignAddress, Proposal, Tenant};
 use crate::restore::gate::harm::{Harm, Naming};
@@ -27,8 +26,7 @@ impl Planner<'_> {
         let mut proposal = proposal(planned, outlines, self.missing_members(planned));
         proposal.returning.extend(self.returned_claims().cloned());
         proposal.services_added = self.job.follow_up.services_added;
-        proposal.accepts_outdated = self.rules.accepts_loss
-            || proposal.missing.iter().all(|key| is_named(self.include, key));
+        proposal.accepts_outdated = self.rules.accepts_loss;
         proposal.foreign_addresses = self.foreign_addresses(planned).await?;
         for it in &proposal.foreign_addresses {
             proposal.writes.entry(it.route.clone()).or_default();
@@ -66,6 +64,12 @@ impl Planner<'_> {
     fn leave_out(&self, planned: &mut SitePlan, harm: &Harm) -> Answer<()> {
         let mut why = harm.refusal(&self.job.site.name, Naming::Object, None);
         if let Harm::OutdatedMember { claim, .. } = harm {
+            if self.rules.has_backup() {
+                why += &format!(
+                    ". To restore the rest, add --exclude {}",
+                    shell_word(&claim.to_string())
+                );
+            }
             let refusal = Action::Refuse(Reason::WouldHarmTenant, why);
             planned.steps.insert(claim.clone(), Step::new(refusal, State::Excluded));
             return Ok(());

@@ -104,8 +104,10 @@ impl Live<'_> {
         }
         observed.swap = Box::pin(swap::plan(self, &seen, swaps)).await?;
         let missing = self.missing_with_data(&seen);
-        observed.beside_others = Box::pin(self.beside_others(&missing, &seen)).await?;
-        observed.state = Box::pin(self.state_of(site, &missing, &seen)).await?;
+        let others = Box::pin(self.other_claims(&missing, &seen)).await?;
+        observed.state = Box::pin(self.state_of(site, (&missing, &others), &seen)).await?;
+        let has_neighbour = |key: &ObjectKey| others.iter().any(|it| it.namespace == key.namespace);
+        observed.beside_others = missing.into_iter().filter(has_neighbour).collect();
         Ok(Observed { seen, ..observed })
     }
 

@@ -22,32 +22,28 @@ impl Live<'_> {
         with_data.filter(is_missing).cloned().collect()
     }
 
-    /// One list spares the gate its reads for a tenant that has lost all its PVCs.
-    pub(super) async fn beside_others(
+    /// Returns the PVCs beside the missing ones. One list spares the gate its reads for a tenant that has lost them all.
+    pub(super) async fn other_claims(
         &self,
         missing: &BTreeSet<ObjectKey>,
         seen: &HashMap<ObjectKey, Seen>,
-    ) -> Answer<BTreeSet<ObjectKey>> {
+    ) -> Answer<Vec<ObjectKey>> {
         if missing.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(vec![]);
         }
 
         let namespaces = missing.iter().filter_map(|it| it.namespace.clone()).collect();
         let kind = api_kind("v1", "PersistentVolumeClaim", "persistentvolumeclaims", true);
         let live = in_namespaces(self.writer.client, &kind, &namespaces, |it| ObjectKey::of(&it));
-        let mut others = Vec::from_iter(live.await?.into_iter().flatten());
-        others.retain(|key| seen.get(key).is_none_or(|it| !it.is_ours));
-
-        let has_neighbour =
-            |key: &&ObjectKey| others.iter().any(|it| it.namespace == key.namespace);
-        Ok(missing.iter().filter(has_neighbour).cloned().collect())
+        let live = live.await?.into_iter().flatten();
+        Ok(live.filter(|key| seen.get(key).is_none_or(|it| !it.is_ours)).collect())
     }
 
     /// Returns the objects whose workloads get the backup's data on all their PVCs.
     pub(super) async fn state_of(
         &self,
         site: &Site,
-        missing: &BTreeSet<ObjectKey>,
+        (missing, others): (&BTreeSet<ObjectKey>, &[ObjectKey]),
         seen: &HashMap<ObjectKey, Seen>,
     ) -> Answer<BTreeMap<ObjectKey, RollbackStateObject>> {
         let Self { context, job, plan, .. } = *self;
@@ -62,8 +58,10 @@ impl Live<'_> {
             let tied = self.workloads_of(key, &live).await?;
             let closest = closest(&tied, key, &live);
             let saved = plan.index.items.iter().filter(|it| it.1.data_name().is_some());
-            let claims =
-                saved.map(|it| it.0).filter(|key| closest.iter().any(|it| it.has_claim(key)));
+            let claims = saved
+                .map(|it| it.0)
+                .chain(others)
+                .filter(|key| closest.iter().any(|it| it.has_claim(key)));
             let claims = BTreeSet::from_iter(claims.cloned());
 
             if !claims.is_empty()

@@ -160,7 +160,8 @@ impl SitePlan {
                 }
                 (Action::Create, _) | (Action::Swap(_), State::Missing) => Write::Create,
                 (Action::Overwrite, _) => Write::Overwrite(&job.backup.name),
-                (Action::Swap(_), _) => Write::Swap,
+                (Action::Swap(_), _) if key.is_pvc() => Write::Swap,
+                (Action::Swap(_), _) => Write::WithSwap,
                 (Action::Remove, _) => Write::Remove,
                 _ => return None,
             };

@@ -6,21 +6,19 @@ use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
 use super::state;
-use crate::cluster::EventRecord;
 use crate::cluster::client::impersonate::delete_as_site;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{
-    During, Error, ObjectVersion, Result, create_if_absent, patch_if_unchanged, patch_site_status,
-    set_finalizer,
+    During, Error, EventRecord, ObjectVersion, Result, create_if_absent, patch_if_unchanged,
+    patch_site_status, set_finalizer,
 };
 use crate::hold::fence;
 use crate::hold::write::apply_edit;
-use crate::kinds::Reason;
-use crate::kinds::{Backup, Restore, Site, SnapshotState, names};
+use crate::kinds::{Backup, Reason, Restore, Site, SnapshotState, names};
 use crate::restore::backups::{self, default_location};
 use crate::restore::site::context::RestoreContext;
-use crate::restore::site::status::unmark;
+use crate::restore::site::status::{clear_progress, unmark};
 use crate::restore::volume::decide::left_behind;
 use crate::snapshots::cleanup;
 
@@ -62,6 +60,15 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             patch_if_unchanged(&sites, &ObjectVersion::of(site), patch).await.map(drop)
         }
         (Effect::UnmarkSite, Some(site)) => {
+            // Its owner may be deleted too, and would then leave its progress on the Site.
+            let owner = facts.restore.owner_references().first();
+            let is_orphaned =
+                facts.restore.metadata.deletion_timestamp.is_some() && !facts.is_part_of_undo();
+            if let Some(owner) = owner.filter(|_| is_orphaned) {
+                clear_progress(&sites, &site.name_any(), &owner.name)
+                    .await
+                    .during("update the Site")?;
+            }
             unmark(&sites, site).await.during("return the Site to service")
         }
         (Effect::ClearMissing(claims), Some(site)) => {

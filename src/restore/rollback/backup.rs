@@ -10,9 +10,9 @@ use crate::store::{CatalogueEntry, Identity, StoreError};
 
 /// Returns the ID of a rollback that only binds existing volumes. It works without a backup, and while the store is down.
 fn id_without_backup(restore: &Restore) -> Option<&String> {
-    let claims = &restore.spec.rollback.as_ref()?.claims;
+    let rollback = restore.spec.rollback.as_ref()?;
     let sites = restore.spec.source.sites.as_ref().filter(|it| it.at_time.is_none())?;
-    sites.ids.first().filter(|_| !claims.is_empty() && claims.iter().all(|it| it.volume.is_some()))
+    sites.ids.first().filter(|_| rollback.binds_only_volumes())
 }
 
 async fn with_data(

@@ -357,6 +357,14 @@ impl Decider<'_> {
             return self.running(Some(plan.clone()), reason, &why);
         }
         let plan = &RollbackStatus { services: facts.services.clone(), ..self.with_provided(plan) };
+        if facts.only_prepares() {
+            let why = "the new volumes are ready, and spec.rollback.prepareOnly is set";
+            let waiting = self.running(Some(plan.clone()), Reason::AwaitingWave, why);
+            return Decision {
+                requeue: PLAN_INTERVAL,
+                ..waiting.waiting_for(Some(RollbackWait::Wave))
+            };
+        }
         if let Some(why) = self.obstacle() {
             let effects = Vec::from_iter(self.stop_backups());
             return Decision {
@@ -751,10 +759,10 @@ impl Decider<'_> {
         plan = plan.map(|it| RollbackStatus { waits_for: None, follows: None, ..it });
         // A mover has its own deadline, so its work counts as progress.
         let is_filling = |it: &Staged| matches!(it, Staged::Waiting(Reason::FillingVolumes, _));
-        if let Some(plan) = plan
-            .as_mut()
-            .filter(|_| self.facts.staged.values().any(is_filling) || reason == Reason::BackingUp)
-            && self.now.seconds_since(plan.stage_time) >= STAGE_TIMEOUT_SECONDS / 10
+        if let Some(plan) = plan.as_mut().filter(|_| {
+            self.facts.staged.values().any(is_filling)
+                || matches!(reason, Reason::BackingUp | Reason::AwaitingWave)
+        }) && self.now.seconds_since(plan.stage_time) >= STAGE_TIMEOUT_SECONDS / 10
         {
             plan.stage_time = self.now;
         }

@@ -143,6 +143,10 @@ impl Facts {
         self.restore.spec.cancel || self.restore.metadata.deletion_timestamp.is_some()
     }
 
+    pub fn only_prepares(&self) -> bool {
+        self.restore.spec.rollback.as_ref().is_some_and(|it| it.prepare_only)
+    }
+
     pub fn is_fenced(&self, claim: &str) -> bool {
         let (namespace, name) = split_claim(claim);
         let live = self.namespaces.iter().find(|it| it.name_any() == namespace);
@@ -178,10 +182,10 @@ impl Facts {
 
     /// Whether an undo or a restore has created this rollback. Its user has confirmed that, and it also waits for the workloads.
     pub fn is_part_of_undo(&self) -> bool {
-        self.restore
-            .owner_references()
-            .iter()
-            .any(|it| it.kind == "Restore" && it.api_version == crate::kinds::names::API_VERSION)
+        !self.restore.labels().contains_key(crate::kinds::names::LABEL_ROLLBACK_OF)
+            && self.restore.owner_references().iter().any(|it| {
+                it.kind == "Restore" && it.api_version == crate::kinds::names::API_VERSION
+            })
     }
 
     pub fn owner(&self) -> Owner {

@@ -42,7 +42,7 @@ use crate::kinds::{ConditionType, Conditions, Reason, Restore, names};
 
 pub use self::plan::check_finalizers;
 pub use precautions::{method_for, save_others};
-pub use preview::preview;
+pub use preview::{first_status, preview};
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);
 
@@ -65,8 +65,10 @@ pub async fn reconcile(
     let is_owner = |it: &&Restore| {
         source.restore.owner_references().iter().any(|of| it.metadata.uid.as_ref() == Some(&of.uid))
     };
+    let is_held = source.restore.spec.rollback.as_ref().is_some_and(|it| it.prepare_only);
+    let is_stopped = |owner: &Restore| owner.spec.cancel || is_held && owner.has_ended();
     source.restore.spec.cancel |=
-        !must_finish && all.iter().flat_map(|it| &it.0).filter(is_owner).any(|it| it.spec.cancel);
+        !must_finish && all.iter().flat_map(|it| &it.0).filter(is_owner).any(is_stopped);
 
     let running = all.iter().flat_map(|it| &it.0).filter(|it| rivals::running(it).is_some());
     let rollbacks = running.cloned().collect();

@@ -16,6 +16,7 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{RETAIN, can_be_marked};
 use crate::cluster::objects::third_party::rules_of;
 use crate::hold::workload::HeldKind;
+use crate::kinds::format::listed;
 use crate::kinds::{
     Command, DataSource, RESTORE_STOPPED, Restore, RollbackClaim, RollbackStage, RollbackState,
     RollbackStatus, RollbackVolume, Site, Time, names,
@@ -38,16 +39,29 @@ fn data_source(restore: &Restore) -> DataSource {
 
 /// Returns the PVCs that the Restore names, or else those for which the backup has data.
 pub fn requested(restore: &Restore, source: &Source) -> Vec<RollbackClaim> {
-    let named = restore.spec.rollback.iter().flat_map(|rollback| rollback.claims.clone());
-    let mut all: Vec<RollbackClaim> = named.collect();
-    if all.is_empty() {
-        let claims = source.volumes.keys().filter(|it| {
-            data_source(restore) == DataSource::Volume
-                || source.entry.iter().any(|entry| entry.has_data_of(it))
-        });
-        all.extend(claims.map(|claim| RollbackClaim { claim: claim.clone(), volume: None }));
+    let has_data = |claim: &&String| {
+        data_source(restore) == DataSource::Volume
+            || source.entry.iter().any(|entry| entry.has_data_of(claim))
+    };
+    let entry_of = |claim: &String| RollbackClaim { claim: claim.clone(), volume: None };
+    let named = named(restore);
+    if named.is_empty() {
+        return source.volumes.keys().filter(has_data).map(entry_of).collect();
     }
-    all
+
+    // A PVC that the backup has failed to save must refuse the plan, or it would stay beside the others unnoticed.
+    let is_due = |claim: &&String| {
+        has_data(claim) || source.entry.iter().any(|entry| entry.failed.contains(claim))
+    };
+    let is_matched = |claim: &&String| {
+        named.iter().any(|it| it.matches(claim)) && named.iter().all(|it| it.claim != **claim)
+    };
+    let matched = source.volumes.keys().filter(is_due).filter(is_matched).map(entry_of);
+    named.iter().filter(|it| !it.is_pattern()).cloned().chain(matched).collect()
+}
+
+fn named(restore: &Restore) -> &[RollbackClaim] {
+    restore.spec.rollback.as_ref().map_or(&[], |it| &it.claims)
 }
 
 /// Returns why the Site cannot be rolled back now.
@@ -101,6 +115,16 @@ pub fn plan(
         .unwrap_or_default();
     let site = check_site(facts, &source.site.name, &source.site.id)?;
     let claims = requested(&facts.restore, source);
+    let is_unmatched =
+        |it: &&RollbackClaim| it.is_pattern() && !claims.iter().any(|of| it.matches(&of.claim));
+    if let Some(RollbackClaim { claim, .. }) = named(&facts.restore).iter().find(is_unmatched) {
+        let saved = source.entry.iter().flat_map(|it| it.saved_claims());
+        let saved = listed(&Vec::from_iter(saved), MAX_REFUSALS);
+        let saved = if saved.is_empty() { "no PVC".to_owned() } else { saved };
+        return Err(format!(
+            "no saved PVC matches {claim}; backup {backup} has the data of {saved}"
+        ));
+    }
     if claims.is_empty() {
         let other = source.with_data.iter().map(|it| {
             format!("backup {} has volume data; to use that one, add --at {}", it.backup, it.time)

@@ -23,6 +23,7 @@ pub async fn observe(
 ) -> Result<()> {
     let ctx = &context.cluster;
     let is_due = facts.plan().is_some_and(|it| it.stage == RollbackStage::Preparing)
+        && !facts.only_prepares()
         && facts.staged.values().all(|it| matches!(it, Staged::Ready(_)));
     let Some(site) =
         facts.site.clone().filter(|_| facts.source.is_some() || is_due || facts.is_cancelled())

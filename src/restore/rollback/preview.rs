@@ -1,4 +1,4 @@
-//! Plans the rollback of an undo or a restore without creating it.
+//! Plans the rollback that another Restore would start, without creating it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::decide::decide;
 use super::observe::observe;
 use crate::cluster::Result;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{ConditionType, Conditions, Reason, Restore, RollbackClaim};
+use crate::kinds::{ConditionType, Conditions, Reason, Restore, RestoreStatus, RollbackClaim};
 use crate::restore::action::rules::Rules;
 use crate::restore::serving::facts::key_of;
 use crate::restore::site::context::RestoreContext;
@@ -21,7 +21,11 @@ pub struct Preview {
     pub workloads: Vec<ObjectKey>,
 }
 
-pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<Preview> {
+/// Returns the status that a rollback would get first.
+pub async fn first_status(
+    context: &RestoreContext,
+    mut rollback: Restore,
+) -> Result<RestoreStatus> {
     let context = &RestoreContext {
         options: Options::of(&rollback),
         rules: Rules::of(&rollback.spec),
@@ -43,7 +47,11 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
     };
     let facts =
         observe(context, source::Facts { choice, ..source::Facts::of(rollback) }, vec![]).await?;
-    let status = decide(&facts, context.cluster.now()).status;
+    Ok(decide(&facts, context.cluster.now()).status)
+}
+
+pub async fn preview(context: &RestoreContext, rollback: Restore) -> Result<Preview> {
+    let status = first_status(context, rollback.clone()).await?;
     let describe = |wanted: &RollbackClaim| {
         let plan = status.rollback.as_ref()?;
         let planned = plan.volumes.iter().find(|it| it.claim == wanted.claim)?;
@@ -70,7 +78,7 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         let own = status.notices.iter().find(|notice| notice.is_about(&ObjectKey::of_claim(claim)));
         own.map_or(&refusal, |notice| &notice.message).clone()
     };
-    let claims = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
+    let claims = rollback.spec.rollback.iter().flat_map(|it| &it.claims);
     let claims = claims
         .map(|it| (ObjectKey::of_claim(&it.claim), describe(it).ok_or(refusal_of(&it.claim))));
     let state = status.rollback.iter().flat_map(|plan| plan.state_objects());

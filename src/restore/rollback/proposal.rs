@@ -72,6 +72,8 @@ fn unmanaged_pod(facts: &Facts, claim: &str) -> Option<StuckPod> {
 pub fn admit(facts: &Facts, volumes: &[RollbackVolume]) -> Result<Permit, Box<Harm>> {
     let Mandate { consent, returning } = mandate(facts, volumes);
     let unmanaged = volumes.iter().filter_map(|it| unmanaged_pod(facts, &it.claim));
+    // A user has named the volume of a missing PVC. An undo has judged it, and has saved the others.
+    let missing = volumes.iter().filter(|it| it.missing && !facts.is_part_of_undo());
     let proposal = Proposal {
         swaps: volumes
             .iter()
@@ -79,6 +81,8 @@ pub fn admit(facts: &Facts, volumes: &[RollbackVolume]) -> Result<Permit, Box<Ha
             .collect(),
         stuck_pods: unmanaged.chain(facts.precautions.stuck_pods.clone()).collect(),
         dead_disks: facts.precautions.dead_disks.clone(),
+        missing: missing.map(|it| ObjectKey::of_claim(&it.claim)).collect(),
+        accepts_outdated: true,
         consent,
         returning,
         ..Proposal::default()

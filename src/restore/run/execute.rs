@@ -110,6 +110,10 @@ impl<'a> Executor<'a> {
 
         // Passwords and state come first, because a swap starts the workloads that read them.
         let returned = Box::pin(self.return_state(planned, observed, plan)).await?;
+        for notice in saved.into_iter().chain(returned) {
+            progress.precautions.retain(|it| *it != notice);
+            progress.precautions.push(notice);
+        }
         let mut pending =
             Vec::from_iter(planned.steps.iter().filter(|it| it.1.reverts()).map(|it| it.0));
         failures.extend(
@@ -120,7 +124,7 @@ impl<'a> Executor<'a> {
         let excluded = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Excluded));
         let excluded = Vec::from_iter(excluded.map(|(key, _)| key.clone()));
         notices.extend(describe_exclusions(planned, plan, observed, &excluded));
-        notices.extend(saved.into_iter().chain(returned));
+        notices.extend(progress.precautions.clone());
         excluded.iter().for_each(|key| plan.leave_out(key));
 
         let missing = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Missing));

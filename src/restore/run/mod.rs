@@ -42,6 +42,10 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
         done: &AtomicI64,
     ) -> (Attempt, Vec<RestoreFailure>) {
+        if job.scope == JobScope::Rollback {
+            return Box::pin(self.attempt_rollback(job, prepared, progress)).await;
+        }
+
         // The timeline leaves out the return of a lost Site, which would double the writes to the store.
         let is_repair = self.rules.sites == Sites::Named
             && !prepared.fresh
@@ -100,6 +104,7 @@ impl RestoreContext {
     ) -> Attempt {
         let mut attempt = match &job.scope {
             JobScope::Site => self.attempt_site(job, prepared, progress, done, plan).await,
+            JobScope::Rollback => unreachable!("a rollback reads no archive"),
             JobScope::App(app) => self.attempt_app(job, app, progress, done, plan).await,
             JobScope::Drill { drill_uid } => {
                 self.attempt_drill(job, drill_uid, progress, done, plan).await

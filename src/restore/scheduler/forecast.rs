@@ -12,7 +12,7 @@ use crate::restore::estimate::{
     Estimate, Eta, FillSample, Measurements, Milestone, Pending, PendingFill, Remaining, Sample,
     SiteEstimate, Stage, estimate,
 };
-use crate::restore::job::Job;
+use crate::restore::job::{Job, JobScope};
 use crate::restore::metrics::RestoreMetrics;
 use crate::restore::site::attempt::WAIT_TIMEOUT;
 use crate::restore::site::stage::{SiteStage, Stages};
@@ -87,7 +87,7 @@ impl Forecast {
         forecast
     }
 
-    fn from(runs: &[RunTimings], drill: bool) -> Self {
+    pub fn from(runs: &[RunTimings], drill: bool) -> Self {
         // Drills and restores run different hooks.
         let hooks = |run: &RunTimings, site: &SiteTiming| {
             site.hooks_milliseconds.filter(|_| run.drill == drill).map(Duration::from_millis)
@@ -388,6 +388,8 @@ fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>, will_fill: 
     let started = site.started.map_or(Duration::ZERO, |started| started.elapsed());
     let (stage, stuck) = match (site.started, waits, stage) {
         (None, ..) => (Stage::Queued, Duration::ZERO),
+        _ if site.awaits_first_wave() => (Stage::Queued, Duration::ZERO),
+        _ if job.scope == JobScope::Rollback => (Stage::Creating(0), Duration::ZERO),
         (_, _, Some(SiteStage::RunningHooks)) => {
             let started = site.attempt.stage.hooks_started();
             let runs = started.map_or(Duration::ZERO, |started| started.elapsed());

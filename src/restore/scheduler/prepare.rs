@@ -121,7 +121,9 @@ impl Scheduler<'_> {
         }
         let existing = self.context.existing_sites(&todo).await?;
         for job in todo {
-            let Some(live) = existing.sites.get(&job.name) else { continue };
+            let Some(live) = existing.sites.get(&job.name).filter(|_| job.is_site()) else {
+                continue;
+            };
             let site = self.sites.entry(job.name.clone()).or_default();
             if let Some(verified) = self.context.verified_before(live) {
                 if namespaces::is_marked(live) {

@@ -60,6 +60,7 @@ impl SiteProgress {
             }
             Some(Ok(verified)) => SitePhase::Verified(verified.clone()),
             Some(Err(failures)) => SitePhase::Failed(failures.clone()),
+            None if self.awaits_first_wave() => SitePhase::Queued,
             None if self.started.is_some() || self.waiting.is_some() => {
                 SitePhase::Restoring(self.waiting.clone())
             }
@@ -74,6 +75,11 @@ impl SiteProgress {
             notices: self.notices.clone(),
             volumes: self.attempt.volumes.clone(),
         }
+    }
+
+    /// Whether the waves have let it do nothing yet.
+    pub fn awaits_first_wave(&self) -> bool {
+        self.attempt.started.is_none() && matches!(self.waiting, Some((Reason::AwaitingWave, _)))
     }
 
     pub fn objects(&self) -> (i64, i64) {
@@ -104,6 +110,7 @@ impl SiteProgress {
                 // Poll hooks more often, because a poll is one small read and the site is out of
                 // service meanwhile.
                 let max_pause = match reason {
+                    Reason::RollingBack if self.attempt.watch.is_stored => FILL_PAUSE,
                     Reason::HookRunning | Reason::RollingBack => HOOK_PAUSE,
                     Reason::FillingVolumes => FILL_PAUSE,
                     // The next wave waits for this tenant.

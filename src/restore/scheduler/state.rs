@@ -57,7 +57,12 @@ impl Scheduler<'_> {
         }
         if self.last_update.elapsed() >= REPORT_INTERVAL {
             self.last_update = Instant::now();
-            self.forecast.refresh(self.jobs, self.sites, &self.context.stages, self.slots);
+            let slots = if self.context.spec.rollback.is_some() {
+                self.context.open_limit()
+            } else {
+                self.slots
+            };
+            self.forecast.refresh(self.jobs, self.sites, &self.context.stages, slots);
             self.updates.send_replace(ProgressUpdate::of(self.jobs, self.sites, self.forecast));
         }
     }

@@ -89,6 +89,8 @@ pub struct AttemptProgress {
     pub stage: Stage,
     pub overwritten: Overwritten,
     pub has_stored_reversal: bool,
+    /// The notices that name the Backups from before missing PVCs returned.
+    pub precautions: Vec<RestoreFailure>,
     pub watch: Watch,
     /// Whether a Secret now fits only the volumes that a swap brings back.
     pub has_restored_password: bool,

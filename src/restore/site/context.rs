@@ -85,6 +85,8 @@ pub struct RestoreContext {
     pub addresses: Addresses,
     /// Set once the journal has the events from before this Restore.
     pub journal_settled: Arc<OnceCell<()>>,
+    /// The ended rollback that this one takes back.
+    pub undone: Arc<OnceCell<crate::kinds::Restore>>,
 }
 
 impl RestoreContext {
@@ -166,7 +168,11 @@ impl RestoreContext {
     /// Returns the name of one of the rollbacks that this Restore creates for a Site.
     pub fn rollback_name(&self, job: &Job, number: usize) -> String {
         let digest = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
-        let prefix = if self.rules.has_backup() { "replace" } else { "undo" };
+        let prefix = match job.scope {
+            JobScope::Rollback => "rollback",
+            _ if self.rules.has_backup() => "replace",
+            _ => "undo",
+        };
         format!("{prefix}-{}-{number}", &digest["sha256:".len()..][..12])
     }
 

@@ -52,7 +52,11 @@ pub struct ExistingSites {
 impl RestoreContext {
     pub async fn existing_sites(&self, jobs: &[&Job]) -> Result<ExistingSites> {
         // Apps are read individually, and drills do not involve live Sites.
-        let jobs: Vec<&Job> = jobs.iter().copied().filter(|job| job.is_site()).collect();
+        let jobs: Vec<&Job> = jobs
+            .iter()
+            .copied()
+            .filter(|job| matches!(job.scope, JobScope::Site | JobScope::Rollback))
+            .collect();
         if jobs.is_empty() {
             return Ok(ExistingSites { sites: HashMap::new(), holders: HashMap::new() });
         }
@@ -85,6 +89,7 @@ impl RestoreContext {
             JobScope::Site => self.prepare_site(job, live, existing).await?,
             JobScope::App(app) => self.prepare_app(job, app).await?,
             JobScope::Drill { .. } => self.prepare_drill(job).await?,
+            JobScope::Rollback => self.prepare_rollback(job, live.as_ref()).await?,
         };
         if let Preparation::Ready(prepared) = &mut preparation
             && self.may_fill(job)
@@ -103,6 +108,7 @@ impl RestoreContext {
     pub fn may_fill(&self, job: &Job) -> bool {
         let from = self.data.from.unwrap_or_default();
         self.movers.is_some()
+            && job.scope != JobScope::Rollback
             && (from == DataSource::Store || from == DataSource::Best && self.marks(job))
     }
 

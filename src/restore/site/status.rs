@@ -108,6 +108,30 @@ impl RestoreContext {
         patch_status(&self.sites(), &job.name, json!({}), status).await
     }
 
+    /// Reports the start of a rollback on its Site, from which the tenant is notified. The record of a stopped restore stays.
+    pub async fn announce(&self, job: &Job, live: &Site) -> kube::Result<()> {
+        if namespaces::is_marked(live) {
+            return Ok(());
+        }
+
+        let mut restore = self.queued_status(job, 1, None);
+        restore["stage"] = json!(SiteStage::Creating.as_str());
+        restore["before"] = json!(namespaces::namespaces_before(live));
+        write_status(&self.sites(), live, json!({ "restore": restore })).await
+    }
+
+    /// Reports that a rollback has replaced this number of PVCs.
+    pub async fn announce_end(&self, job: &Job, objects: i64) -> kube::Result<()> {
+        let Some(live) = site_of_restore(&self.sites(), &job.name, &self.restore).await? else {
+            return Ok(());
+        };
+        let last = json!({
+            "restoreRef": { "name": self.restore }, "restoreUid": self.uid,
+            "objects": objects, "leftOut": null, "verifiedTime": self.cluster.now(),
+        });
+        write_status(&self.sites(), &live, json!({ "restore": null, "lastRestore": last })).await
+    }
+
     /// Writes the current stage to the Site. This is informational, so a failure is only logged.
     /// Only fields inside `status.restore` are patched, because the Site may already have been
     /// released.
@@ -122,7 +146,9 @@ impl RestoreContext {
     }
 
     async fn patch_progress(&self, job: &Job, values: &[(&str, Value)]) {
-        if !self.marks(job) {
+        if !self.marks(job)
+            && !self.turns.tenant(&job.name).is_some_and(|_| job.scope == JobScope::Rollback)
+        {
             return;
         }
         // This patch deliberately fails if `status.restore` has been removed.
@@ -256,7 +282,7 @@ impl RestoreContext {
         match &job.scope {
             JobScope::Site => {}
             JobScope::App(app) => return self.release_app(app, &verified.uid).await,
-            JobScope::Drill { .. } => return Ok(()),
+            JobScope::Drill { .. } | JobScope::Rollback => return Ok(()),
         }
         if let Some(live) = site_of_restore(&self.sites(), &job.name, &self.restore).await?
             && live.uid().as_ref() == Some(&verified.uid)
@@ -319,6 +345,9 @@ impl RestoreContext {
         failures: &mut [RestoreFailure],
         objects: (i64, i64),
     ) -> kube::Result<()> {
+        if job.scope == JobScope::Rollback {
+            return clear_progress(&self.sites(), &job.name, &self.restore).await;
+        }
         // A partly restored App keeps its annotation, like a Site that this restore created.
         if !job.is_site() {
             return Ok(());
@@ -347,6 +376,12 @@ impl RestoreContext {
         )
         .await
     }
+}
+
+/// Removes the progress of a rollback of several Sites from one of them.
+pub async fn clear_progress(sites: &Api<Site>, name: &str, restore: &str) -> kube::Result<()> {
+    let Some(live) = site_of_restore(sites, name, restore).await? else { return Ok(()) };
+    write_status(sites, &live, json!({ "restore": null })).await
 }
 
 pub fn not_released(error: kube::Error) -> Interrupted {

@@ -8,11 +8,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
-use super::{complete, fuller};
+use super::{complete, fuller, usable};
 use crate::cluster::{Context, describe, lookup};
 use crate::fleet::approved;
 use crate::kinds::{
-    DeletionRequest, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
+    DeletionRequest, PlanEntity, Reason, Restore, RestoreIds, Rollback, Site, TargetKind, Time,
 };
 use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::undo;
@@ -104,6 +104,9 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         let unknown: Vec<String> = ids.iter().filter(|id| !known.contains(id)).cloned().collect();
         let actual = describe_ids(ctx, store, &unknown, TargetKind::App).await?;
         let lineages = keep_own(ctx, store, restore, &mut listing).await?;
+        if restore.leads_rollbacks() {
+            usable::keep_usable(&mut listing, &restore.spec);
+        }
         let mut choice = selection::sites(ids, *at_time, &listing, &actual);
         fuller::improve_choice(ctx, store, restore, &listing, &lineages, &mut choice).await?;
         choice
@@ -146,6 +149,9 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         fuller::apply_holds(store, &mut choice).await.map_err(stopped)?;
         choice
     };
+    if restore.spec.rollback.as_ref().is_some_and(Rollback::binds_only_volumes) {
+        choice.notices.clear();
+    }
     if restore.spec.rollback.is_none() {
         let named = Box::pin(name_lost_requests(ctx, store, &mut choice)).await;
         named.map_err(|it| SourceError::Waiting(Reason::StoreUnavailable, it.to_string()))?;

@@ -23,8 +23,12 @@ pub async fn improve_choice(
     choice: &mut Choice,
 ) -> Result<(), SourceError> {
     let has_time = restore.spec.source.sites.as_ref().is_some_and(|sites| sites.at_time.is_some());
-    let holds =
-        store.extra_retention(layout::SITES).await.map_err(|error| store_error(&error))?.holds;
+    // Each Site of a mass rollback makes its own choice, and must not read the documents of the whole fleet.
+    let directory = match &choice.chosen[..] {
+        [only] => layout::site_directory(&only.site.id),
+        _ => layout::SITES.to_owned(),
+    };
+    let holds = store.extra_retention(&directory).await.map_err(|error| store_error(&error))?.holds;
     for chosen in &mut choice.chosen {
         let history = lineages[&chosen.site.id].of(chosen.time);
         let is_own = |it: &CatalogueEntry| it.site.id == chosen.site.id && history.owns(it.time);

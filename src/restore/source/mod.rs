@@ -6,6 +6,7 @@ mod complete;
 mod fuller;
 pub mod selection;
 pub mod single;
+pub mod usable;
 
 use crate::cluster::EventRecord;
 use crate::kinds::{
@@ -69,6 +70,9 @@ pub fn scope(facts: &Facts) -> Result<RestoreScope, SourceError> {
     let verified = facts.restore.status.iter().flat_map(|status| &status.verified_sites);
     for job in &mut scope.jobs {
         job.verified = verified.clone().find(|site| site.name == job.name).cloned();
+        if facts.restore.leads_rollbacks() {
+            job.scope = JobScope::Rollback;
+        }
     }
     Ok(scope)
 }

@@ -10,7 +10,7 @@ use crate::restore::plan::value::SitePlan;
 use crate::restore::serving::facts::{Problem, Survey, Symptom};
 
 /// Kubernetes has updated the endpoints after this time.
-const WATCH_SECONDS: i64 = 2;
+pub const WATCH_SECONDS: i64 = 2;
 /// An operator may not report that it has seen a change, and a NetworkPolicy fails a probe only later.
 const LONG_WATCH_SECONDS: i64 = 15;
 /// A failure that names its cause is final after this time.
@@ -53,6 +53,8 @@ pub fn trouble(
         false => problem.is_outage || problem.symptom != Symptom::Passing,
     };
     let patience = |problem: &Problem| match problem.symptom {
+        // The Pods of a tenant that was down may wait five minutes for their next start.
+        _ if tenant.watch_seconds == 0 => START_PATIENCE,
         Symptom::NoPods if !problem.may_pass => PATIENCE,
         Symptom::Failing | Symptom::NoPods => LONG_PATIENCE,
         Symptom::Passing => START_PATIENCE,

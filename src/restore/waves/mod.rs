@@ -26,6 +26,7 @@ use super::serving::survey;
 use super::site::attempt::{Attempt, AttemptProgress, Interrupted, Stage};
 use super::site::context::RestoreContext;
 use super::site::swapped;
+use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::displayed;
 use crate::kinds::{CausedOutage, HealthState, Reason, Restore, Site, WatchedTenant};
 
@@ -67,7 +68,8 @@ impl RestoreContext {
             None => {
                 // A tenant that this recovery has brought up was not serving before.
                 let seconds = watch_seconds(planned, plan).filter(|_| !planned.has_begun);
-                let Some(tenant) = Box::pin(self.serving_tenant(site, planned, seconds)).await?
+                let Some(tenant) =
+                    Box::pin(self.serving_tenant(site, &planned.entrances, seconds)).await?
                 else {
                     return Ok(());
                 };
@@ -95,10 +97,10 @@ impl RestoreContext {
     }
 
     /// The stored verdict spares the tenants that are down any further request.
-    async fn serving_tenant(
+    pub async fn serving_tenant(
         &self,
         site: &Site,
-        planned: &SitePlan,
+        entrances: &[ObjectKey],
         watch_seconds: Option<i64>,
     ) -> Answer<Option<WatchedTenant>> {
         let state = site.serving().map(|it| it.state);
@@ -109,7 +111,7 @@ impl RestoreContext {
         let survey = self.survey(site).await?;
         let at_risk = state == Some(HealthState::AtRisk) || survey.harms().next().is_some();
         let answering = survey.answers.iter().filter(|it| *it.1 && !at_risk).take(MAX_SERVICES);
-        let entrances = planned.entrances.iter().filter(|it| survey.answers.get(it) == Some(&true));
+        let entrances = entrances.iter().filter(|it| survey.answers.get(it) == Some(&true));
         Ok(survey.serves().then(|| WatchedTenant {
             start_time: self.cluster.now(),
             watch_seconds,
@@ -148,7 +150,7 @@ impl RestoreContext {
                     Stage::Verified(..) => false,
                 };
                 if is_exposed {
-                    self.check_tenant(job, plan, progress, &tenant, false).await?;
+                    self.check_tenant(job, Some(plan), progress, &tenant, false).await?;
                 }
                 return Err(Interrupted::Waiting(reason, why));
             }
@@ -158,19 +160,25 @@ impl RestoreContext {
         progress.watch.ended = Some(Box::new(Ended { result: result.clone(), notices }));
         let has_written = !matches!(progress.stage, Stage::Writing);
         if has_written || !progress.overwritten.is_empty() || !progress.swaps.is_empty() {
-            self.await_passing(job, plan, progress, &tenant).await?;
+            self.await_passing(job, Some(plan), progress, &tenant).await?;
         }
 
-        let passed = self.turns.passed() + i64::from(has_written);
-        self.write_waves(json!({ "passed": passed, "sites": { &job.name: null } })).await?;
-        self.turns.end(&job.name, has_written);
+        self.end_turn(job, has_written).await?;
         result.map_err(Interrupted::Failed)
     }
 
-    async fn await_passing(
+    pub async fn end_turn(&self, job: &Job, has_passed: bool) -> Answer<()> {
+        let passed = self.turns.passed() + i64::from(has_passed);
+        self.write_waves(json!({ "passed": passed, "sites": { &job.name: null } })).await?;
+        self.turns.end(&job.name, has_passed);
+        Ok(())
+    }
+
+    /// A rollback has no `plan`, because it creates no object.
+    pub async fn await_passing(
         &self,
         job: &Job,
-        plan: &Plan,
+        plan: Option<&Plan>,
         progress: &mut AttemptProgress,
         tenant: &WatchedTenant,
     ) -> Answer<()> {
@@ -186,10 +194,10 @@ impl RestoreContext {
     }
 
     /// Returns a cause that may yet pass. For one that has lasted, it stops the waves and interrupts the attempt.
-    async fn check_tenant(
+    pub async fn check_tenant(
         &self,
         job: &Job,
-        plan: &Plan,
+        plan: Option<&Plan>,
         progress: &mut AttemptProgress,
         tenant: &WatchedTenant,
         has_ended: bool,
@@ -197,8 +205,10 @@ impl RestoreContext {
         let Some(site) = self.live(job).await? else { return Ok(None) };
         let survey = self.survey(&site).await?;
         let created = progress.stage.created();
-        let is_restored =
-            |key: &_| plan.item(key).is_some() && created.is_some_and(|it| it.is_new(key));
+        let is_restored = |key: &_| {
+            plan.is_some_and(|it| it.item(key).is_some())
+                && created.is_some_and(|it| it.is_new(key))
+        };
         let trouble = trouble(tenant, &survey, is_restored, has_ended);
 
         let watch = &mut progress.watch;
@@ -225,7 +235,7 @@ impl RestoreContext {
         Err(Interrupted::waiting(Reason::AwaitingWave, format!("stopping, because {cause}")))
     }
 
-    async fn store_tenant(&self, job: &Job, tenant: WatchedTenant) -> Answer<()> {
+    pub async fn store_tenant(&self, job: &Job, tenant: WatchedTenant) -> Answer<()> {
         self.write_waves(json!({ "sites": { &job.name: tenant } })).await?;
         self.turns.set_tenant(&job.name, tenant);
         Ok(())

@@ -12,6 +12,8 @@ pub struct Watch {
     pub awaits_turn: Option<Instant>,
     /// Whether the Restore's status has the tenant.
     pub is_stored: bool,
+    /// Whether its rollback has ended so that others may follow.
+    pub has_passed: bool,
     pub written: Option<Instant>,
     pub troubled: BTreeMap<Duration, Instant>,
     /// The result of its recovery, which stands once the tenant has passed.

@@ -13,6 +13,7 @@ mod first_pages;
 mod game_day;
 mod install;
 mod isolation;
+mod mass_rollback;
 mod recovery;
 mod rollback;
 mod rollback_obstacles;

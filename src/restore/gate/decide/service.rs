@@ -81,7 +81,7 @@ impl Outlook<'_> {
             return vec![];
         }
 
-        let keys = entrances(self.before).into_iter().map(|it| &it.key);
+        let keys = self.before.all(Role::Service).map(|it| &it.key);
         keys.filter(|it| self.proposal.removals.contains(it)).cloned().collect()
     }
     pub(super) fn lost_offer(&self) -> Option<String> {

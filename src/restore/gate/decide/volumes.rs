@@ -121,7 +121,7 @@ impl Outlook<'_> {
     pub(super) fn running_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
         let Self { before, after, proposal } = self;
         proposal.missing.iter().map(move |claim| {
-            let own = Vec::from_iter(after.all(Role::Workload).filter(|it| it.has_claim(claim)));
+            let own = Vec::from_iter(after.all(Role::Workload).filter(|it| it.runs_on(claim)));
             let is_fellow = |it: &&Outline| {
                 it.has_ready_pod
                     && !it.has_claim(claim)
@@ -129,9 +129,10 @@ impl Outlook<'_> {
             };
             let fellows = Vec::from_iter(before.all(Role::Workload).filter(is_fellow));
 
-            let used = before.all(Role::Claim).map(|it| &it.key);
-            let used = used.filter(|key| fellows.iter().any(|it| it.runs_on(key)));
-            (claim, used.filter(|key| self.stays(key)).cloned().collect())
+            // A terminating PVC that comes back keeps its volume.
+            let stays = before.all(Role::Claim).filter(|it| it.is_deleting || self.stays(&it.key));
+            let used = stays.filter(|claim| fellows.iter().any(|it| it.runs_on(&claim.key)));
+            (claim, used.map(|it| it.key.clone()).collect())
         })
     }
 

@@ -1,7 +1,9 @@
 //! A script hits databases that have no backup, while their clients are writing.
 
+use serde_json::json;
+
 use crate::real_node::stage::Stage;
-use crate::real_node::tenant::{Database, Rows};
+use crate::real_node::tenant::{Database, Rows, create_files, in_files};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all node"]
@@ -34,4 +36,20 @@ async fn every_acknowledged_row_is_there_after_an_undo() {
     assert!(empty != disks[0] && stage.stored("volumes").contains(&empty.1));
     let backups = stage.admin.kubectl("get backups -o name").expect_ok().to_owned();
     assert!(backups.lines().all(|it| it.contains("-after-")), "no backup was needed: {backups}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all snapshots"]
+async fn a_restore_to_the_time_of_a_deletion_takes_the_disk_from_the_bin() {
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    stage.create_site("acme", &json!({}));
+    create_files(&stage, "acme", "standard", "monday");
+    stage.back_up("acme", "monday");
+    in_files(&stage, "acme", "echo tuesday > /files/text");
+    std::thread::sleep(std::time::Duration::from_secs(2));
+
+    let at = chrono::Utc::now().format("%FT%TZ");
+    stage.delete_files("acme");
+    stage.restorer.expect_line(&format!("restore site site-acme --at {at} --yes"), 0, &[]);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "tuesday");
 }

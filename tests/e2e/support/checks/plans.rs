@@ -11,13 +11,14 @@ use super::{Cluster, elements, text};
 use crate::plugin::PluginUser;
 
 /// The reasons of the failures that only a run can find. A plan warns of `ExternalData`.
-const UNFORESEEABLE: [&str; 11] = [
+const UNFORESEEABLE: [&str; 12] = [
     "CancelledByUser",
     "ExternalData",
     "FilesLost",
     "HookFailed",
     "NotRecreated",
     "ReplicasMayDiverge",
+    "SavedSeparately",
     "StoppedServing",
     "TenantDown",
     "VolumeUnconfirmed",

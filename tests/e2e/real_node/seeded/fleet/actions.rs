@@ -39,6 +39,8 @@ pub enum Action {
     UndoAgainstSync,
     RollBack,
     RollBackTo,
+    /// Does the same through a selector and the plan for several Sites, and repeats that.
+    RollBackSelected,
     /// Rolls back while another controller owns the workload, so that only a fence can stop its Pod.
     RollBackFenced,
     /// Runs the command that the last rollback has printed.
@@ -130,6 +132,7 @@ impl<'a> Sequence<'a> {
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
             (RollBackFenced, 2, runs),
+            (RollBackSelected, 2, runs),
             (Undo, 5, runs && self.undo.is_some()),
             (FollowAdvice, 15, runs && self.advice.is_some()),
             (TwoRollbacks, 1, runs),
@@ -224,6 +227,7 @@ impl<'a> Sequence<'a> {
             Action::RollBackTo => {
                 self.roll_back(&self.line("rollback", point), self.oracle.allowed(point))
             }
+            Action::RollBackSelected => self.roll_back_selected(point.expect("a backup")),
             Action::Undo => {
                 let (line, kept) = self.undo.take().expect("a printed undo");
                 self.roll_back(&line, vec![kept]);
@@ -363,6 +367,24 @@ impl<'a> Sequence<'a> {
             assert!(!printed_commands(&text).is_empty(), "a failure without a repair: {text}");
             assert_eq!(self.site.disks().content, self.content(), "{text}");
         }
+    }
+
+    /// A Site that has got this backup's data since its time stays as it is.
+    fn roll_back_selected(&mut self, point: &Point) {
+        let name = &self.site.name;
+        self.site
+            .stage
+            .admin
+            .kubectl(&format!("label site {name} --overwrite seed={name}"))
+            .expect_ok();
+        let line = format!("rollback -l seed={name} --at={} --yes", point.time);
+
+        if !self.site.plugin(&line.replace("--yes", "--dry-run")).text.contains("stays as it is") {
+            self.roll_back(&line, self.oracle.allowed(Some(point)));
+        }
+        let paths = self.site.disks().paths;
+        let Answer { is_success, text } = self.site.plugin(&line);
+        assert!(is_success && self.site.disks().paths == paths, "{text}");
     }
 
     fn roll_back(&mut self, line: &str, allowed: Vec<Content>) {

@@ -69,6 +69,7 @@ async fn fixed_sequences_return_the_right_bytes() {
             &[Wipe, BackUp, DeleteWorkload, RestoreAt, FollowAdvice, Undo],
         ),
         (2, setup(false, false, true), &[Write, Purge, RestoreFromStore, LoseDisks]),
+        (6, setup(true, false, true), &[Write, RollBackSelected, Undo, RollBackSelected]),
         (
             3,
             setup(true, false, false),
