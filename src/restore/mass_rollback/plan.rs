@@ -135,7 +135,9 @@ impl RestoreContext {
             Some(earlier) => {
                 format!("stays as it is, because it has the volumes from before {earlier}")
             }
-            None => "stays as it is, because it has been rolled back to that backup already. For newer damage, give a time after that rollback".to_owned(),
+            None => {
+                "stays as it is; rolled back already. For new damage, give a later --at".to_owned()
+            }
         }
     }
 }
