@@ -274,6 +274,7 @@ impl Reconciler {
             references: Arc::default(),
             addresses: Default::default(),
             journal_settled: Arc::default(),
+            restores: self.restores.clone(),
             undone: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),

@@ -260,6 +260,14 @@ async fn list_consequences(
         );
     }
 
+    for key in planned.with_action(Action::Create) {
+        let Some(database) = plan.index.databases.get(key) else { continue };
+        for (orphan, _) in reads.writer.orphans_of(key, &database.roles).await? {
+            listed.rows.push(
+                Row::new(&orphan, Revert, "gets its database as its owner again").uncounted(),
+            );
+        }
+    }
     if !planned.saves.is_empty() && !context.options.skips_safety {
         if let Err(Stop::Failed(reason, why)) = method_for(context, &planned.saves).await {
             return Err(Interrupted::failed(job, reason, why));

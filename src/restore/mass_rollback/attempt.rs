@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kube::api::{Patch, PatchParams};
+use kube::runtime::reflector::ObjectRef;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
@@ -45,6 +46,15 @@ fn awaiting_wave() -> Interrupted {
 impl RestoreContext {
     fn restores(&self) -> Api<Restore> {
         Api::all(self.cluster.client.clone())
+    }
+
+    /// Polling the cache costs no request. Every step that follows from an outdated copy can be repeated.
+    async fn own_rollback(&self, job: &Job) -> Answer<Option<Restore>> {
+        let name = self.rollback_name(job, 0);
+        match self.restores.get(&ObjectRef::new(&name)).and_then(|it| it.0.clone().ok()) {
+            Some(cached) => Ok(Some(cached)),
+            None => Ok(self.restores().get_opt(&name).await?),
+        }
     }
 
     fn parallelism(&self) -> usize {
@@ -163,7 +173,7 @@ impl RestoreContext {
         progress.started.get_or_insert_with(Instant::now);
         progress.watch.is_stored = tenant.is_some();
 
-        let Some(rollback) = self.restores().get_opt(&self.rollback_name(job, 0)).await? else {
+        let Some(rollback) = self.own_rollback(job).await? else {
             if let Some(tenant) = tenant {
                 let why =
                     tenant.outage.map_or("its rollback was deleted".to_owned(), |it| it.cause);

@@ -47,6 +47,10 @@ const BIND_SECONDS: i64 = 30;
 const SERVICE_SECONDS: i64 = 600;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Many rollbacks that wait for their movers poll less often, so that they do not delay the swaps of the others.
+const POLLS_PER_SECOND: usize = 8;
+/// A rollback must poll often enough to keep its place in the movers' queue.
+const MAX_POLL_FACTOR: usize = 10;
 /// A confirmation triggers a reconcile. This interval only keeps the plan current.
 const PLAN_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_NAMED: usize = 5;
@@ -354,7 +358,9 @@ impl Decider<'_> {
             Turn::Yield(why) => return self.refuse(&why),
         }
         if let Some((reason, why)) = self.awaited() {
-            return self.running(Some(plan.clone()), reason, &why);
+            let factor = (facts.rollbacks.len() / POLLS_PER_SECOND).clamp(1, MAX_POLL_FACTOR);
+            let requeue = POLL_INTERVAL * factor as u32;
+            return Decision { requeue, ..self.running(Some(plan.clone()), reason, &why) };
         }
         let plan = &RollbackStatus { services: facts.services.clone(), ..self.with_provided(plan) };
         if facts.only_prepares() {

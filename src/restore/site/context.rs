@@ -85,6 +85,9 @@ pub struct RestoreContext {
     pub addresses: Addresses,
     /// Set once the journal has the events from before this Restore.
     pub journal_settled: Arc<OnceCell<()>>,
+    /// The controller's cache.
+    pub restores:
+        kube::runtime::reflector::Store<kube::core::DeserializeGuard<crate::kinds::Restore>>,
     /// The ended rollback that this one takes back.
     pub undone: Arc<OnceCell<crate::kinds::Restore>>,
 }

@@ -51,7 +51,7 @@ async fn an_undo_has_new_kinds_and_values_but_nothing_of_an_earlier_site() {
     let cache = "{apiVersion: example.com/v1, kind: Cache, metadata: {name: a, namespace: acme}}";
     office.admin.apply(cache).expect_ok();
     office.kubectl("delete cache/a secret/db -n acme");
-    office.run("oncall", "restore site site-1", 0, &[]);
+    office.run("oncall", "restore site site-1", 3, &["was rotated after the backup"]);
     office.run("oncall", &undo, 3, &["another value", "--revert"]);
     assert!(office.has("cache a -n acme"));
     office.run("oncall", &format!("{undo} --revert"), 0, &[]);
