@@ -176,8 +176,7 @@ pub fn full(kind: &str) -> Value {
         object["spec"]["report"] =
             json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});
         object["spec"]["exclude"] = json!([selector()]);
-        object["spec"]["rollback"] =
-            json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0"});
+        object["spec"]["rollback"] = json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0", "undo": "earlier", "prepareOnly": true});
         object["spec"]["volume"] = json!({"claim": "acme/data", "into": "monday", "paths": ["a"]});
     }
     if kind == "DeletionRequest" {
@@ -376,7 +375,7 @@ pub fn rules() -> Vec<Case> {
             ".spec",
             &["dryRun cannot"],
             json!({"/spec/dryRun": true}),
-            json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {}}),
+            json!({"/spec/dryRun": true, "/spec/source": {"backupRefs": [{"name": "acme-1"}]}, "/spec/rollback": {}}),
         ),
         create(
             "Restore",
@@ -639,9 +638,37 @@ pub fn rules() -> Vec<Case> {
         create(
             "Restore",
             ".spec",
-            &["rollback requires"],
+            &["rollback requires source.sites or"],
             json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {}}),
+            json!({"/spec/source": {"store": "All"}, "/spec/rollback": {}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["several Sites requires"],
+            json!({"/spec/source": {"sites": {"ids": ["site-1", "site-2"], "atTime": "2030-01-02T00:00:00Z"}}, "/spec/rollback": {}}),
             json!({"/spec/source": {"sites": {"ids": ["site-1", "site-2"]}}, "/spec/rollback": {}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["rollback.undo requires"],
+            json!({"/spec/source": {"sites": {"ids": ["site-1", "site-2"]}}, "/spec/rollback": {"undo": "earlier"}}),
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {"undo": "earlier", "claims": [{"claim": "data"}]}}),
+        ),
+        create(
+            "Restore",
+            ".spec.rollback",
+            &["must be one PVC"],
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {"claims": [{"claim": "acme/data", "volume": "pv-1"}]}}),
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {"claims": [{"claim": "acme/data-*", "volume": "pv-1"}]}}),
+        ),
+        update(
+            "Restore",
+            ".spec.rollback",
+            &["undo is immutable"],
+            rollback(&json!({"prepareOnly": true})),
+            rollback(&json!({"undo": "earlier"})),
         ),
         update(
             "Restore",

@@ -227,7 +227,7 @@ async fn a_replacement_is_reverted_and_a_repeated_addition_is_removed() {
     // Without its only workload, the tenant would not serve.
     let removal = undo_all(&office.entries_of("helm")) + " --remove-added --yes";
     office.kubectl("label service shop -n acme kept=true");
-    office.run("oncall", &removal, 3, &["DeletionRequest"]);
+    office.run("oncall", &removal, 3, &["the tenant stopped serving", "it serves again"]);
     assert!(office.has("deployment shop -n acme"));
 }
 

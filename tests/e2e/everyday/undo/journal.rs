@@ -13,11 +13,12 @@ async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
     office.kubectl("create configmap unwanted -n acme");
     office.kubectl("delete configmap unwanted -n acme");
     office.kubectl(r#"patch secret db -n acme -p {"stringData":{"password":"changed"}}"#);
-    let (before, undo) = (office.database("acme"), undo_from_now() + " --yes");
+    let undo = undo_from_now() + " --yes";
 
     office.kubectl("delete secret/db quota/rare -n acme");
     office.0.operator.process_mut().kill().expect("the operator stops");
-    office.kubectl("create secret generic db -n acme --from-literal=password=generated");
+    office.kubectl("create secret generic db -n acme --from-literal=password=rotated");
+    let before = office.database("acme");
     office.script("acme");
     office.restart_operator().await;
     for _ in 0..2 {
