@@ -66,6 +66,8 @@ pub struct Proposal {
     pub swaps: BTreeMap<ObjectKey, Swap>,
     /// The missing PVCs that get earlier data.
     pub missing: BTreeSet<ObjectKey>,
+    /// The workloads that had them. One that stays missing can come back at any time, and then starts on that data.
+    pub users: Vec<Outline>,
     /// Whether they may do so beside members that have gone on.
     pub accepts_outdated: bool,
     /// The PVCs that another step of the same recovery takes back.

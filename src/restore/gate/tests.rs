@@ -132,6 +132,9 @@ fn a_missing_member_returns_beside_a_running_one_only_with_consent() {
     assert!(matches!(*judge(&tenant, &proposal).unwrap_err(), Harm::OutdatedMember { .. }));
     let accepted = Proposal { accepts_outdated: true, ..proposal.clone() };
     assert_eq!(judge(&tenant, &accepted).unwrap().saves, [claim("replica")].into());
+    let users = proposal.writes.values().flatten().cloned().collect();
+    let without_workload = Proposal { writes: [].into(), users, ..proposal.clone() };
+    assert!(matches!(*judge(&tenant, &without_workload).unwrap_err(), Harm::OutdatedMember { .. }));
     let together = Proposal { returning: [claim("replica")].into(), ..proposal };
     assert!(judge(&tenant, &together).unwrap().saves.is_empty());
 }

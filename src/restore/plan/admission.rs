@@ -25,6 +25,7 @@ impl Planner<'_> {
     ) -> Answer<Option<Permit>> {
         let mut proposal = proposal(planned, outlines, self.missing_members(planned));
         proposal.returning.extend(self.returned_claims().cloned());
+        proposal.users.clone_from(&self.observed.users);
         proposal.services_added = self.job.follow_up.services_added;
         proposal.accepts_outdated = self.rules.accepts_loss;
         proposal.foreign_addresses = self.foreign_addresses(planned).await?;

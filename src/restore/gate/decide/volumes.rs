@@ -121,7 +121,10 @@ impl Outlook<'_> {
     pub(super) fn running_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
         let Self { before, after, proposal } = self;
         proposal.missing.iter().map(move |claim| {
-            let own = Vec::from_iter(after.all(Role::Workload).filter(|it| it.runs_on(claim)));
+            let absent = proposal.users.iter().filter(|it| !after.0.contains_key(&it.key));
+            let own = Vec::from_iter(
+                after.all(Role::Workload).chain(absent).filter(|it| it.runs_on(claim)),
+            );
             let is_fellow = |it: &&Outline| {
                 it.has_ready_pod
                     && !it.has_claim(claim)

@@ -123,6 +123,7 @@ async fn a_missing_primary_returns_beside_its_running_replica_only_with_consent(
         ["data-replica-0 of the same workload would keep newer data", "--accept-data-loss"];
     office.run("oncall", &format!("{undo} --dry-run"), 3, &refusal);
     office.run("oncall", &format!("{undo} --yes"), 3, &refusal);
+    office.run("oncall", &format!("{undo} --object=pvc/data-db-0 --yes"), 3, &refusal);
 
     // This cluster has neither snapshots nor movers.
     let accepted = format!("{undo} --accept-data-loss --yes");
