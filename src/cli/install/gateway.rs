@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::chart_defaults;
 use super::workload::{MMAP_THRESHOLD, MMAP_THRESHOLD_VARIABLE, PORT, SETTINGS, STORE_SECRET};
+use crate::cluster::objects::dns;
 use crate::kinds::names::{
     CREDENTIALS_MOUNT, CREDENTIALS_VARIABLE, DATA_NAMESPACE, GATEWAY, OPERATOR_ACCOUNT,
     OPERATOR_NAMESPACE,
@@ -96,9 +97,6 @@ fn movers_namespace(gateway_labels: &Value) -> Vec<Value> {
         "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": OPERATOR_NAMESPACE } },
         "podSelector": { "matchLabels": gateway_labels },
     });
-    // OpenShift serves DNS on port 5353.
-    let dns = [("UDP", 53), ("TCP", 53), ("UDP", 5353)]
-        .map(|(protocol, port)| json!({ "protocol": protocol, "port": port }));
     vec![
         // Movers run as root, because they must read every file and restore its owner.
         json!({
@@ -110,7 +108,7 @@ fn movers_namespace(gateway_labels: &Value) -> Vec<Value> {
             "metadata": { "name": "movers", "namespace": DATA_NAMESPACE },
             "spec": {
                 "podSelector": {}, "policyTypes": ["Ingress", "Egress"],
-                "egress": [{ "to": [gateway] }, { "ports": dns }],
+                "egress": [{ "to": [gateway] }, dns::egress_rule()],
             },
         }),
     ]

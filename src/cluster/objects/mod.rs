@@ -11,6 +11,7 @@ pub mod defaults;
 pub mod digest;
 pub mod discovery;
 pub mod disks;
+pub mod dns;
 pub mod ended_backup;
 pub mod endpoints;
 pub mod exclusions;

@@ -3,9 +3,10 @@
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use serde_json::json;
 
+use crate::cluster::objects::dns;
 use crate::kinds::names;
 
-/// Allows traffic among these scratch namespaces, to the cluster's DNS, and to the gateway for dumps.
+/// Allows traffic among these scratch namespaces, to the ports of DNS, and to the gateway for dumps.
 /// Policies add up, so the drill must leave out those of the site.
 pub fn policy(namespaces: &[String]) -> NetworkPolicy {
     let named = |names: &[&str]| {
@@ -14,17 +15,13 @@ pub fn policy(namespaces: &[String]) -> NetworkPolicy {
         json!({ "matchExpressions": [name] })
     };
     let own = json!([{ "namespaceSelector": named(&namespaces.iter().map(String::as_str).collect::<Vec<_>>()) }]);
-    let dns = json!({
-        "to": [{ "namespaceSelector": named(&["kube-system", "openshift-dns"]) }],
-        "ports": [{ "protocol": "UDP", "port": 53 }, { "protocol": "TCP", "port": 53 }, { "protocol": "UDP", "port": 5353 }],
-    });
     let gateway = json!({ "to": [{
         "namespaceSelector": named(&[names::OPERATOR_NAMESPACE]),
         "podSelector": { "matchLabels": { "app.kubernetes.io/name": names::GATEWAY } },
     }] });
     let spec = json!({
         "podSelector": {}, "policyTypes": ["Ingress", "Egress"],
-        "ingress": [{ "from": own }], "egress": [{ "to": own }, dns, gateway],
+        "ingress": [{ "from": own }], "egress": [{ "to": own }, dns::egress_rule(), gateway],
     });
     let policy = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
