@@ -18,7 +18,10 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
+    env:
+      # Set this repository variable to the URL of a Debian mirror. The real node takes its parts from there.
+      DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -40,10 +43,18 @@ jobs:
           # A key is never written twice, and each run must save its test history for the rotation.
           key: ci-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum', 'Cargo.lock') }}-${{ github.run_id }}
           restore-keys: ci-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum', 'Cargo.lock') }}-
-      # The movers need root. This runner cannot start the real node, which needs Debian 12 and cgroup v1.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" DEADLINE_SECONDS=6900 MORE_SKIPS=.ci/allowed-skips-github .ci/run
-      - run: sudo chown -R "$USER" ~/.cache ~/go
-        if: always()
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /home/runner/.local/bin/micromamba
+          init-shell: none
+      - name: Let the runner's user start the real node
+        run: |
+          sudo apt-get update && sudo apt-get install --yes debian-archive-keyring uidmap
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+          grep -q "^$USER:" /etc/subuid || sudo usermod --add-subuids 1000000-1065535 --add-subgids 1000000-1065535 "$USER"
+      - run: DEADLINE_SECONDS=6900 .ci/run
+      - name: Recover the rows of three databases
+        run: ~/.cache/reprieve/ci/target/debug/reprieve demo --with-data
       - uses: actions/cache/save@v4
         if: always()
         with:
@@ -52,7 +63,7 @@ jobs:
       - name: Check the workflows
         run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.9
 
-  # Without the real node, only this job gives a deleted PVC its disk back.
+  # Follows the trial guide on a cluster that others have built.
   acceptance:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -69,16 +80,24 @@ jobs:
         run: rustup toolchain install
       - name: Build the image and the plugin
         run: |
-          cargo install --locked cargo-auditable
-          cargo image > reprieve.tar
-          cp "target/$(rustc --print host-tuple)/release/reprieve" ~/.cargo/bin/kubectl-reprieve
+          docker build --tag reprieve:trial .
+          cargo install --locked --path . --no-default-features --bin kubectl-reprieve
       - name: Start kind
         run: |
           go install sigs.k8s.io/kind@v0.30.0
           kind create cluster --kubeconfig kind.kubeconfig --wait 5m
-          kind load image-archive reprieve.tar
-      - name: Undo the deletion of a PVC
+          kind load docker-image reprieve:trial
+      - name: Start a bucket that both the runner and kind's Pods reach
         run: |
-          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
-          tests/acceptance/run.sh --kubeconfig kind.kubeconfig --image "reprieve:$version"
-          echo "::warning::No volume was copied or restored from a bucket, because this job has no bucket."
+          address=$(docker exec kind-control-plane ip -4 route show default | cut -d' ' -f3)
+          go build -C tools/s3 -o "$RUNNER_TEMP/" tool
+          mkdir -p "$RUNNER_TEMP/s3/backups"
+          "$RUNNER_TEMP/versitygw" --access trial --secret not-a-secret --quiet --port "$address:8333" posix "$RUNNER_TEMP/s3" >"$RUNNER_TEMP/s3.log" 2>&1 &
+          echo "AWS_ENDPOINT=http://$address:8333" >>"$GITHUB_ENV"
+      - name: Undo the deletion of a PVC, and restore a copy
+        env:
+          AWS_ACCESS_KEY_ID: trial
+          AWS_SECRET_ACCESS_KEY: not-a-secret
+          AWS_ALLOW_HTTP: "true"
+          AWS_REGION: us-east-1
+        run: tests/acceptance/run.sh --kubeconfig kind.kubeconfig --image reprieve:trial --store s3://backups/reprieve

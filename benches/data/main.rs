@@ -78,11 +78,11 @@ enum Part {
     Tenfold,
     /// The gateway's memory with 16 movers.
     Gateway,
-    /// A fleet on the real node, compared with Velero. Needs root.
+    /// A fleet on the real node, compared with Velero. Needs root, which `unshare --map-root-user --map-auto` gives you.
     Fleet,
-    /// The nightly copy of 100 volumes of 1 MiB on the real node, compared with that of 10. Needs root.
+    /// The nightly copy of 100 volumes of 1 MiB on the real node, compared with that of 10. Needs root, which `unshare --map-root-user --map-auto` gives you.
     Volumes,
-    /// The rollback of a fleet on the real node, compared with a restore and with Velero. Needs root.
+    /// The rollback of a fleet on the real node, compared with a restore and with Velero. Needs root, which `unshare --map-root-user --map-auto` gives you.
     Rollback,
     /// A mass restore on simulated nodes, whose movers take a fixed time. Needs Helm.
     Simulated,

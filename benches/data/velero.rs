@@ -50,7 +50,7 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
     items.retain(|item| item["kind"] != "CustomResourceDefinition" && item["kind"] != "Namespace");
     for pod in items.iter_mut().filter_map(|item| item.pointer_mut("/spec/template/spec")) {
         (pod["initContainers"], pod["securityContext"]) = (Value::Null, json!({"runAsUser": 0}));
-        // The node cannot enforce memory limits.
+        // The node has too few cores for the requests.
         pod["containers"][0]["resources"] = Value::Null;
         if let Some(args) =
             pod["containers"][0]["args"].as_array_mut().filter(|it| it[0] == "server")

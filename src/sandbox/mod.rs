@@ -50,6 +50,7 @@ pub use self::binaries::{Binaries, Program};
 pub use self::cluster::{Options, Sandbox};
 pub use self::components::api_server::ApiServer;
 pub use self::components::operator::Operator;
+pub use self::node::ids;
 pub use self::node::options::RealNode;
 pub use self::ports::free_address;
 pub use self::process::Process;

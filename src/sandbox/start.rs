@@ -48,7 +48,7 @@ async fn start(
     let (binaries, real_node) = tokio::task::spawn_blocking(locate)
         .await
         .context("the task that locates the control plane panicked")??;
-    let nodes = if real_node.is_some() { 1 } else { nodes };
+    let nodes = real_node.as_ref().map_or(nodes, |(_, node)| node.count.into());
 
     let layout = Layout { root: create_dir(dir)? };
     // Start the watchdog first, so that it cleans up after any later failure.
@@ -77,7 +77,7 @@ async fn start(
         start_api_server(&binaries, &layout, &authority, &name, &extra_flags).await?;
     let egress = match &real_node {
         Some(dirs) => {
-            setup::write_kubeconfigs(&layout, &authority, &endpoint, dirs.zones)?;
+            setup::write_kubeconfigs(&layout, &authority, &endpoint, dirs.count)?;
             setup::start(dirs, &layout, &reprieve, &admin, &endpoint).await?
         }
         None => egress::start(&reprieve, &layout)?,
@@ -181,7 +181,7 @@ async fn start_rest(sandbox: &mut Sandbox) -> Result<()> {
     let admin = sandbox.admin();
     if let Some(dirs) = &sandbox.real_node {
         let node = &mut sandbox.egress;
-        wait_for_process("the node", node, || setup::is_ready(&admin, dirs.zones)).await?;
+        wait_for_process("the node", node, || setup::is_ready(&admin, dirs.count)).await?;
     } else {
         simulate_nodes(sandbox).await?;
     }
@@ -278,14 +278,14 @@ impl Sandbox {
         start(options, None, binaries::locate_any_version).await
     }
 
-    /// Like [`Sandbox::start`], with one real node instead of simulated ones. Its Pods run, and its
-    /// volumes hold data. [`Options::nodes`] is ignored. To run the operator on the node, call
-    /// [`Sandbox::install_chart`].
+    /// Like [`Sandbox::start`], with real nodes instead of simulated ones, and with any supported Kubernetes
+    /// version that saves a build. Pods run, and volumes hold data. [`Options::nodes`] is ignored.
+    /// To run the operator on the node, call [`Sandbox::install_chart`].
     ///
     /// # Errors
     /// Also fails for the reason that [`RealNode::unavailable`] returns.
     pub async fn start_with_real_node(options: Options, node: RealNode) -> Result<Self> {
-        start(options, Some(node), binaries::locate).await
+        start(options, Some(node), binaries::locate_any_version).await
     }
 
     /// Like [`Sandbox::start`], for tests. If neither the binaries nor Go are available, prints the

@@ -149,7 +149,8 @@ for tenant in cork acme bolt; do
     expect_intact "$tenant"
 done
 
-if grep -qF "Copy: Passed" check.txt; then
+if [[ -n $store ]]; then
+    expect_in check.txt "Copy: Passed"
     step "A tenant's files are wiped, and rolled back twice"
     before=$(date -u +%FT%TZ)
     in_tenant acme ": > /files/text"

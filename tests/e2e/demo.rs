@@ -1,11 +1,10 @@
 //! Runs `reprieve demo` as a user would. The demo's checks must pass, its deletions must satisfy
 //! the invariants, and it must clean up.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
+use std::{fs, thread};
 
 use reprieve::sandbox::{Progress, binaries};
 
@@ -24,6 +23,9 @@ fn expect_line(transcript: &str, facts: &[&str]) {
 fn demo_passes_its_checks_and_cleans_up() {
     // Without the pinned control plane, the demo would download another version.
     binaries::locate(Progress::Quiet).expect("a control plane");
+    crate::tools::run_checked(
+        Command::new(crate::support::user::REPRIEVE).args(["sandbox", "prepare"]),
+    );
     let tmp = tempfile::tempdir().expect("a temporary directory");
     // Put the sandbox in this directory, so that leftovers can be detected.
     let mut demo = Command::new(crate::support::user::REPRIEVE)
@@ -69,6 +71,10 @@ fn demo_passes_its_checks_and_cleans_up() {
     expect_line(&transcript, &[PASSED, "new UID"]);
     expect_line(&transcript, &[PASSED, "circuit breaker"]);
     expect_line(&transcript, &[PASSED, "same disks"]);
+    match reprieve::sandbox::RealNode::default().unavailable() {
+        Some(reason) => assert!(transcript.trim_end().ends_with(&reason), "{transcript}"),
+        None => expect_line(&transcript, &[PASSED, "same checksum"]),
+    }
     expect_line(&transcript, &["checks", "passed"]);
     assert!(!transcript.contains('\u{1b}'), "colour codes without a terminal:\n{transcript}");
     let left: Vec<_> = fs::read_dir(tmp.path()).expect("the temporary directory").collect();
@@ -120,5 +126,6 @@ fn demo_with_data_recovers_every_row_from_the_store() {
         expect_line(&transcript, &[PASSED, tenant, "stored and checked"]);
         expect_line(&transcript, &[PASSED, tenant, &format!("rows before,{rows}")]);
     }
+    expect_line(&transcript, &[PASSED, "same checksum"]);
     assert_eq!(fs::read_dir(tmp.path()).expect("the temporary directory").count(), 0);
 }

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use rustix::process::{Pid, Signal, kill_process_group};
+use reprieve::sandbox::{RealNode, ids};
+use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use tempfile::NamedTempFile;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::history::{History, LastResult};
+use crate::parts;
 use crate::queue::{Job, Queue};
 
 #[derive(Clone, Copy)]
@@ -107,7 +109,11 @@ impl Drop for ProcessGroup {
 }
 
 async fn run_process(job: &Job, log: Option<&NamedTempFile>) -> Result<()> {
-    let mut command = Command::new(&job.binary);
+    let becomes_root = parts::needs_root(&job.name)
+        && !geteuid().is_root()
+        && RealNode::default().unavailable().is_none();
+    let mut command =
+        if becomes_root { ids::command(&job.binary).into() } else { Command::new(&job.binary) };
     // The harness would lose the captured output of a test that is killed.
     command.args(["--include-ignored", "--exact", "--nocapture"]).args(&job.tests);
     command.current_dir(env!("CARGO_MANIFEST_DIR")).stdin(Stdio::null()).process_group(0);
@@ -122,6 +128,10 @@ async fn run_process(job: &Job, log: Option<&NamedTempFile>) -> Result<()> {
 
     let mut child = command.spawn().context("cannot start it")?;
     let _group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).map(ProcessGroup);
+
+    if becomes_root {
+        ids::release(child.id().context("it has no PID")?)?;
+    }
 
     let status = child.wait().await?;
     ensure!(status.success(), "it has ended with {status}");

@@ -72,7 +72,8 @@ pub const RECOVERY_PATHS: [&str; 8] = [
 ];
 
 /// The exceptions to the rule that exactly the tests in `real_node` run one real node at a time.
-const REAL_NODES: [(&str, usize); 2] = [
+const REAL_NODES: [(&str, usize); 3] = [
+    ("demo::demo_passes_its_checks_and_cleans_up", 1),
     ("demo::demo_with_data_recovers_every_row_from_the_store", 1),
     ("real_node::clusters::a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume", 2),
 ];
@@ -80,6 +81,11 @@ const REAL_NODES: [(&str, usize); 2] = [
 pub fn real_nodes(test: &str) -> usize {
     let exception = REAL_NODES.into_iter().find(|(name, _)| *name == test);
     exception.map_or(usize::from(test.starts_with("real_node::")), |(_, count)| count)
+}
+
+/// Whether a test needs root's permissions for files. The demos do not, so they run as their users run them.
+pub fn needs_root(test: &str) -> bool {
+    ["real_node::", "movers::", "image::"].iter().any(|prefix| test.starts_with(prefix))
 }
 
 /// These must exist, so that a renamed test does not leave a list unnoticed.

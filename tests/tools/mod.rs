@@ -136,7 +136,7 @@ pub fn node_packages(dir: &str) -> Result<PathBuf, String> {
 /// Returns the root directory of an image, which `tools/<dir>/unpack.sh` fills unless it is cached.
 /// `pins` are the other files that the script reads.
 pub fn image_root(dir: &str, pins: &[&str]) -> Result<PathBuf, String> {
-    cached(dir, &[&["unpack.sh"], pins].concat(), "", "root", |module, partial| {
+    cached(dir, &[&["unpack.sh", "../debian.sh"], pins].concat(), "", "root", |module, partial| {
         let _ = fs::remove_dir_all(partial);
         let mut unpack = Command::new("bash");
         unpack.arg(module.join("unpack.sh")).arg(partial);

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::process::{Command, Stdio};
 
-use reprieve::sandbox::{RealNode, skipped};
+use reprieve::sandbox::{RealNode, binaries, skipped};
 
 /// Returns what was found, or reports that the test is skipped.
 pub fn require<T>(what: &str, found: Result<T, impl Display>) -> Option<T> {
@@ -23,7 +23,12 @@ pub fn command(what: &str, command: &mut Command) -> Option<String> {
 
 pub fn root() -> Option<()> {
     expect_part("root");
-    require("root", rustix::process::geteuid().is_root().then_some(()).ok_or("run it with sudo"))
+    require(
+        "root",
+        rustix::process::geteuid().is_root().then_some(()).ok_or(
+            "run it with cargo test-all on a machine that can run the real node, or with sudo",
+        ),
+    )
 }
 
 pub fn real_node(node: &RealNode) -> Option<()> {
@@ -32,7 +37,9 @@ pub fn real_node(node: &RealNode) -> Option<()> {
         !std::env::var("REPRIEVE_TEST_REAL_NODES").is_ok_and(|it| it == "0"),
         "the runner has reserved no real node for this test; move it to tests/e2e/real_node"
     );
-    require("a real node", node.unavailable().map_or(Ok(()), Err))
+    require("a real node", node.unavailable().map_or(Ok(()), Err))?;
+    // The node takes the pinned Kubernetes once that is built.
+    binaries::for_test().map(drop)
 }
 
 /// Fails a test of plain `cargo test`, which must need neither root nor a further build.

@@ -3,8 +3,9 @@
 set -euo pipefail
 
 root=${1:?usage: unpack.sh DIRECTORY}
-downloads=$(mktemp -d)
-trap 'rm -r "$downloads"' EXIT
+# shellcheck source=tools/debian.sh
+source "$(dirname "$0")/../debian.sh"
+use_debian "$DEBIAN_KEYS"
 
 # The servers need only the libraries among these programs' dependencies.
 programs=(bash mariadb-client-core mariadb-server-core redis-tools)

@@ -2,7 +2,7 @@ apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 clientConnection: {kubeconfig: /run/node/sandbox/kubeconfigs/kube-proxy.kubeconfig}
 mode: nftables
-clusterCIDR: 10.244.0.0/24
+clusterCIDR: 10.244.0.0/16
 # Route a Service as soon as its Pods are ready.
 nftables: {minSyncPeriod: 100ms}
 # Zero leaves the machine's connection tracking settings unchanged.

@@ -1,4 +1,4 @@
-# The objects of the CSI driver in tools/csi. The policies are `Delete`, as in most clusters.
+# The objects of the CSI driver in tools/csi, and of local-path-provisioner. The policies are `Delete`, as in most clusters.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: csi.sandbox.reprieve.dev}
@@ -20,3 +20,20 @@ metadata:
   annotations: {snapshot.storage.kubernetes.io/is-default-class: "true"}
 driver: csi.sandbox.reprieve.dev
 deletionPolicy: Delete
+---
+apiVersion: v1
+kind: Namespace
+metadata: {name: local-path-storage}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: local-path-config, namespace: local-path-storage}
+data:
+  config.json: '{"nodePathMap": [{"node": "DEFAULT_PATH_FOR_NON_LISTED_NODES", "paths": ["/var/lib/local-path"]}]}'
+  setup: mkdir -p -m 777 "$VOL_DIR"
+  teardown: rm -rf "$VOL_DIR"
+  helperPod.yaml: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: helper-pod}
+    spec: {containers: [{name: helper-pod, image: "busybox:sandbox"}]}

@@ -2,6 +2,4 @@
 store: {url: "s3://backups/reprieve"}
 image: {tag: sandbox, pullPolicy: Never}
 replicaCount: 1
-# The node cannot enforce memory limits.
-resources: {limits: null}
-data: {gateway: {replicaCount: 1, resources: {limits: null}}, mover: {resources: {limits: null, requests: {cpu: 10m}}}}
+data: {gateway: {replicaCount: 1}, mover: {resources: {requests: {cpu: 10m}}}}

@@ -4,8 +4,9 @@ set -euo pipefail
 
 root=${1:?usage: unpack.sh DIRECTORY}
 requirements=$(dirname "$0")/requirements.txt
-downloads=$(mktemp -d)
-trap 'rm -r "$downloads"' EXIT
+# shellcheck source=tools/debian.sh
+source "$(dirname "$0")/../debian.sh"
+use_debian "$DEBIAN_KEYS"
 
 # The servers need only the libraries among their dependencies, and no just-in-time compiler.
 programs=(postgresql-15 postgresql-client-15 python3.11-minimal libpython3.11-stdlib busybox-static tzdata)
@@ -27,5 +28,5 @@ done
 install -d -m 1777 "$root/tmp"
 echo 'postgres:x:999:999::/tmp:/bin/sh' >"$root/etc/passwd"
 
-python3.11 -m pip install --quiet --disable-pip-version-check --no-deps --only-binary :all: \
+python3 -m pip install --quiet --disable-pip-version-check --no-deps --only-binary :all: --python-version 3.11 \
     --target "$root/opt/patroni" --requirement "$requirements"

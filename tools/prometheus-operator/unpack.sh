@@ -3,8 +3,9 @@
 set -euo pipefail
 
 root=${1:?usage: unpack.sh DIRECTORY}
-downloads=$(mktemp -d)
-trap 'rm -r "$downloads"' EXIT
+# shellcheck source=tools/debian.sh
+source "$(dirname "$0")/../debian.sh"
+use_debian "$DEBIAN_KEYS"
 
 (cd "$downloads" && apt-get download -qq prometheus)
 dpkg-deb --extract "$downloads"/*.deb "$root"

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args as ClapArgs, Subcommand};
 
 use self::control::{Fault, Target};
-pub(super) use self::hint::command;
+pub(super) use self::hint::{command, program};
 use super::certs::Authority;
 use super::components::{AUTHORITY, egress, operator};
 use super::kubeconfig::{Endpoint, write_user};
@@ -24,6 +24,7 @@ use super::state::State;
 use super::wait::is_ready;
 use super::{Options, Program, Progress, RealNode, Sandbox, binaries, lifecycle, process};
 
+const SIMULATED_NODES: u16 = 5;
 /// The timeout of the operator's readiness check.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -123,12 +124,12 @@ struct Up {
     /// Start only the cluster, without the CRDs, guard and operator.
     #[arg(long)]
     bare: bool,
-    /// The number of simulated nodes.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
-    nodes: u16,
-    /// Run one real node, whose Pods run and whose volumes hold data, and install the Helm chart on
-    /// it. Requires Debian 12 with cgroup v1, root and micromamba.
-    #[arg(long, conflicts_with = "nodes")]
+    /// The number of nodes. Defaults to 5, or to 1 with --real-node, which allows at most 8.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    nodes: Option<u16>,
+    /// Run real nodes, whose Pods run and whose volumes hold data, and install the Helm chart on
+    /// them. Requires Linux on x86-64, user namespaces and micromamba.
+    #[arg(long)]
     real_node: bool,
     /// Keep the real node's volumes, snapshots, backups and keys in this directory, which `down` does
     /// not remove. Another sandbox with the same directory is a new cluster on the same storage.
@@ -247,7 +248,7 @@ fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Resul
     }
     let options = Options {
         dir: Some(dir),
-        nodes: usize::from(*nodes),
+        nodes: nodes.unwrap_or(SIMULATED_NODES).into(),
         name: if name == "default" { "sandbox".into() } else { format!("sandbox-{name}") },
         progress: Progress::Visible,
         ..Options::new(std::env::current_exe().context("cannot find the path of this binary")?)
@@ -255,7 +256,11 @@ fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Resul
     let (dir, kubectl) = runtime.block_on(async {
         // On an error, dropping the sandbox removes it.
         let sandbox = if *real_node {
-            let node = RealNode { storage: storage.clone(), ..RealNode::default() };
+            let node = RealNode {
+                storage: storage.clone(),
+                count: nodes.unwrap_or(1),
+                ..RealNode::default()
+            };
             Sandbox::start_with_real_node(options, node).await?
         } else {
             Sandbox::start_any_version(options).await?
@@ -333,7 +338,7 @@ fn print_summary(dir: &Path, name: &str, state: &State, kubectl: &Option<PathBuf
     }
     if let Some(storage) = state.storage() {
         println!("  storage       {storage} (volumes, snapshots and the S3 bucket)");
-        println!("  images        postgres:sandbox (with BusyBox), reprieve:sandbox");
+        println!("  images        busybox:sandbox, postgres:sandbox, reprieve:sandbox");
     }
     println!("  audit log     {}", layout.audit_log().display());
     println!("  logs          {}", layout.logs().display());

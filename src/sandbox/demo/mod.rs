@@ -6,7 +6,8 @@
 //! - `stage` holds the users and their actions.
 //! - `acts`, `ending` and `script` are the default scenario.
 //! - `worst_day` is the fleet restore scenario, and `board` shows its progress.
-//! - `with_data` recovers PostgreSQL tenants on a real node.
+//! - `files` ends it on a real node, which `real_cluster` starts.
+//! - `with_data` recovers PostgreSQL tenants there.
 //!
 //! Each statement is checked against the API server just before it is printed. The demo does not
 //! rely on the operator's status alone.
@@ -14,7 +15,9 @@
 mod acts;
 mod board;
 mod ending;
+mod files;
 mod fleet;
+mod real_cluster;
 mod rollout;
 mod script;
 mod show;
@@ -34,8 +37,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::fleet::{Snapshot, Tenant};
 use self::show::{FailedCheck, Narrator, seconds};
 use self::stage::{Scenario, Users};
-use super::cli::{command, sandbox_dir};
-use super::{Operator, Options, Progress, Sandbox};
+use super::cli::{command, program, sandbox_dir};
+use super::node::parts;
+use super::{Operator, Options, Progress, RealNode, Sandbox};
 use crate::cluster::objects::discovery::discover;
 
 /// The number of sites that are deleted and restored.
@@ -56,7 +60,7 @@ pub struct Args {
     /// Defaults to 40, or 400 with --worst-day.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(6..=1000))]
     sites: Option<u16>,
-    /// Use only 8 tenants, which is faster.
+    /// Use only 8 tenants and no real files, which is faster.
     #[arg(long, conflicts_with = "sites")]
     quick: bool,
     /// Run the disaster scenario: remove the guard, delete every Site, and recover all of them with
@@ -70,7 +74,7 @@ pub struct Args {
     #[arg(long)]
     keep: bool,
     /// Run PostgreSQL tenants on a real node, destroy their cluster and disks, and recover them from
-    /// the backup store. This needs Linux and root.
+    /// the backup store. Then undo the deletion of a PVC. The first run prepares that node.
     #[arg(long, conflicts_with_all = ["sites", "quick", "worst_day", "keep"])]
     with_data: bool,
 }
@@ -135,11 +139,21 @@ async fn run(args: &Args) -> Result<Option<bool>> {
     };
     match result {
         Ok(summary) => {
-            let (claims, took) = (show.claims(), seconds(show.elapsed()));
             let kept = end(sandbox, operator, args.keep)?;
-            show.summary(&format!("All {claims} checks passed in {took}."));
+            let wants_files = !args.worst_day && !args.quick;
+            let left_out = wants_files.then(why_no_files).flatten();
+            if wants_files && left_out.is_none() && !play_files(&mut show).await? {
+                return Ok(Some(false));
+            }
+
+            show.summary(&format!(
+                "All {} checks passed in {}.",
+                show.claims(),
+                seconds(show.elapsed())
+            ));
             show.line(summary);
             print_next_steps(&show, kept.as_deref());
+            left_out.into_iter().for_each(|reason| show.line(reason));
             Ok(Some(true))
         }
         Err(error) => {
@@ -159,6 +173,31 @@ async fn run(args: &Args) -> Result<Option<bool>> {
                 None => Err(error.context(format!("the demo failed; the logs are in {}", logs?))),
             }
         }
+    }
+}
+
+/// Returns the demo's last line, unless the act with real files can start at once.
+fn why_no_files() -> Option<String> {
+    let node = RealNode::default();
+    if let Some(reason) = node.unavailable() {
+        return Some(format!(
+            "This demo has left out the recovery of real files, because {reason}"
+        ));
+    }
+
+    let offer = format!(
+        "Its disks were simulated. To see real files come back, after about 10 minutes of preparation: {} demo --with-data",
+        program()
+    );
+    (!parts::are_ready(&node.checkout)).then_some(offer)
+}
+
+/// Returns whether all checks passed.
+async fn play_files(show: &mut Narrator) -> Result<bool> {
+    let cluster = real_cluster::Cluster::start(None).await?;
+    match files::recover(show, &cluster, 8).await {
+        Ok(()) => cluster.stop().map(|()| true),
+        Err(error) => cluster.report(show, error),
     }
 }
 

@@ -18,12 +18,15 @@ use crate::sandbox::process::output;
 
 const BUSYBOX: &str = "debian/bin/busybox";
 
-/// Writes the image that holds the namespaces of a Pod.
-pub fn pause(parts: &Path) -> Result<()> {
-    let mut layer = Layer::new();
-    layer.add_busybox(parts)?;
-    let config = json!({ "Entrypoint": ["/bin/sleep", "inf"], "User": "65535" });
-    layer.write("pause:sandbox", &config, &parts.join("pause.tar"))
+/// Writes the image that holds the namespaces of a Pod, and `busybox:sandbox`, which runs as root.
+pub fn busybox(parts: &Path) -> Result<()> {
+    let pause = json!({ "Entrypoint": ["/bin/sleep", "inf"], "User": "65535" });
+    for (name, config) in [("pause", pause), ("busybox", json!({}))] {
+        let mut layer = Layer::new();
+        layer.add_busybox(parts)?;
+        layer.write(&format!("{name}:sandbox"), &config, &parts.join(format!("{name}.tar")))?;
+    }
+    Ok(())
 }
 
 /// Writes `postgres:sandbox`: PostgreSQL, its clients and BusyBox.

@@ -1,5 +1,5 @@
-//! PID 1 of the node. It starts the node's processes. When it exits, the kernel kills all of them,
-//! including the containers.
+//! PID 1 of a node. It starts the node's processes. When it exits, the kernel kills all of them,
+//! including the containers. Further nodes are processes of the first.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -8,26 +8,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
-use rustix::process::{WaitOptions, wait};
+use anyhow::{Context as _, Result, ensure};
+use rustix::process::{Signal, WaitOptions, wait};
 use serde::Deserialize;
 use tokio::net::{TcpListener, UnixStream};
 
-use super::mounts::{self, HOME, Shared};
-use super::options::{ADDRESS, API_SOCKET, Inputs, kubelet_name, node_name};
+use super::mounts::{self, HOME, OWN_CONFIG, Shared};
+use super::options::{API_SOCKET, Cluster, Inputs, NAMESPACES, node_name};
 use crate::sandbox::components::egress::{self, Reach};
 use crate::sandbox::process::{log_tail, output};
 use crate::sandbox::wait::WAIT_TIMEOUT;
 
-/// Marks that the kubelet's mount namespace has the memory cgroup.
-const KUBELET_WAITS: &str = "/run/kubelet-waits";
-/// Marks that all other processes have started and the images are imported.
-const KUBELET_MAY_START: &str = "/run/kubelet-may-start";
-const KUBELET_STARTS: u32 = 3;
-/// The port of a further kubelet is this plus the index of its zone.
-const KUBELET_PORTS: u16 = 10300;
-
-/// An entry of `services.yaml`.
+/// An entry of `node.yaml` or `services.yaml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Service {
@@ -38,9 +30,9 @@ struct Service {
     once: bool,
 }
 
-/// Runs the node until one of its processes exits, or until stdin is closed.
-pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
-    ensure!(std::process::id() == 1, "this command runs only as PID 1 of a new node");
+/// Runs the first node until one of its processes exits, or until stdin is closed.
+pub fn first(inputs: &Inputs) -> Result<()> {
+    expect_new_node()?;
     std::thread::spawn(|| {
         let _ = std::io::stdin().read(&mut [0]);
         std::process::exit(0);
@@ -54,103 +46,164 @@ pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
         share("config", &inputs.config, false),
         share("reprieve", &reprieve, false),
     ];
-    mounts::isolate(&shared, memory)?;
-    std::env::set_current_dir(format!("{HOME}/sandbox"))?;
-    rustix::system::sethostname(node_name(0).as_bytes())?;
-    output(Command::new("ip").arg("-batch").arg(format!("{HOME}/config/network.ip")))?;
-    fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
-    fs::create_dir_all("/var/lib/kubelet/plugins_registry")?;
+    mounts::isolate(&shared)?;
 
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    // The same port as outside, so that every kubeconfig works on both sides.
-    let api = runtime.block_on(TcpListener::bind(("0.0.0.0", inputs.api_port)))?;
-    runtime.spawn(forward_to_api_server(api));
-    runtime.spawn(egress::serve_socket(Path::new(egress::SOCKET), Reach::Node));
+    let mut node = Node::create(0, inputs.cluster)?;
+    output(Command::new("ip").arg("-batch").arg(format!("{OWN_CONFIG}/network.ip")))?;
+    node.runtime.spawn(egress::serve_socket(Path::new(egress::SOCKET), Reach::Node));
 
-    let kubelet = format!(
-        "unshare --mount --propagation unchanged {HOME}/reprieve sandbox node-kubelet {}",
-        inputs.zones
-    );
-    let kubelet: Vec<String> = kubelet.split(' ').map(str::to_owned).collect();
-    let mut running =
-        HashMap::from([(start("kubelet", &kubelet, None)?.id(), "kubelet".to_owned())]);
-    wait_for(Path::new(KUBELET_WAITS))?;
-    mounts::hide_memory_cgroup()?;
-    for (zone, Service { name, command, creates, once }) in services(inputs.zones)? {
-        let mut child = start(&name, &command, (inputs.zones > 1).then_some(zone))?;
-        if once {
-            ensure!(child.wait()?.success(), "{name} failed. Last lines of {}", last_lines(&name));
-        } else {
-            running.insert(child.id(), name);
+    for index in 1..inputs.cluster.count {
+        node.start_further(index)?;
+    }
+    node.start_all("node.yaml")?;
+    node.start_all("services.yaml")?;
+    node.supervise()
+}
+
+/// Runs a further node until one of its processes exits.
+pub fn further(index: u8, cluster: Cluster) -> Result<()> {
+    expect_new_node()?;
+    ensure!(Path::new(HOME).is_dir(), "this command runs only inside the first node");
+
+    let mut node = Node::create(index, cluster)?;
+    node.start_all("node.yaml")?;
+    node.supervise()
+}
+
+fn expect_new_node() -> Result<()> {
+    ensure!(std::process::id() == 1, "this command runs only as PID 1 of a new node");
+    Ok(())
+}
+
+struct Node {
+    index: u8,
+    cluster: Cluster,
+    runtime: tokio::runtime::Runtime,
+    /// The processes that must keep running, by PID.
+    running: HashMap<u32, Running>,
+}
+
+struct Running {
+    name: String,
+    is_node: bool,
+}
+
+impl Node {
+    /// Gives this process the mounts, the name and the configuration of a node, and its way to the API server.
+    fn create(index: u8, cluster: Cluster) -> Result<Self> {
+        mounts::add_own(index)?;
+        std::env::set_current_dir(format!("{HOME}/sandbox"))?;
+        rustix::system::sethostname(node_name(index).as_bytes())?;
+        fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        write_config(index)?;
+
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        // The same port as outside, so that every kubeconfig works on both sides.
+        let api = runtime.block_on(TcpListener::bind(("0.0.0.0", cluster.api_port)))?;
+        runtime.spawn(forward_to_api_server(api));
+
+        Ok(Self { index, cluster, runtime, running: HashMap::new() })
+    }
+
+    fn start_further(&mut self, index: u8) -> Result<()> {
+        let name = node_name(index);
+        output(Command::new("sh").arg(format!("{OWN_CONFIG}/link.sh")).arg(index.to_string()))?;
+
+        let mut join = Command::new("nsenter");
+        join.arg(format!("--net=/run/netns/{name}")).arg("unshare").args(NAMESPACES);
+        // The first node mounts the volumes whose size is enforced.
+        join.args(["--propagation", "slave"]);
+        join.arg(format!("{HOME}/reprieve")).args(["sandbox", "node-join"]);
+        join.arg(format!("--index={index}")).args(self.cluster.flags());
+
+        let child = self.start(&name, &mut join)?;
+        self.running.insert(child.id(), Running { name, is_node: true });
+        Ok(())
+    }
+
+    fn start_all(&mut self, file: &str) -> Result<()> {
+        let text = fs::read_to_string(format!("{OWN_CONFIG}/{file}"))?;
+        let services: Vec<Service> =
+            serde_saphyr::from_str(&text).with_context(|| format!("invalid {file}"))?;
+
+        for Service { name, command, creates, once } in services {
+            let name = if self.index == 0 { name } else { format!("{name}-{}", self.index) };
+            let (program, args) =
+                command.split_first().with_context(|| format!("{name} has no command"))?;
+
+            let mut child = self.start(&name, Command::new(program).args(args))?;
+            if once {
+                ensure!(
+                    child.wait()?.success(),
+                    "{name} failed. Last lines of {}",
+                    last_lines(&name)
+                );
+            } else {
+                self.running.insert(child.id(), Running { name, is_node: false });
+            }
+            creates.as_deref().map_or(Ok(()), wait_for)?;
         }
-        creates.as_deref().map_or(Ok(()), wait_for)?;
+        Ok(())
     }
-    fs::write(KUBELET_MAY_START, "")?;
-    // This also reaps orphans, as PID 1 must.
-    loop {
-        let exited = wait(WaitOptions::empty())?.map(|(pid, _)| pid.as_raw_pid().unsigned_abs());
-        if let Some(name) = exited.and_then(|pid| running.get(&pid)) {
-            bail!("{name} exited. Last lines of {}", last_lines(name));
+
+    fn start(&self, name: &str, command: &mut Command) -> Result<Child> {
+        let log = File::options().create(true).append(true).open(log_of(name))?;
+        let parts = |dirs: &[&str]| -> String {
+            dirs.iter().map(|dir| format!("{HOME}/parts/{dir}")).collect::<Vec<_>>().join(":")
+        };
+        let programs = parts(&["bin", "conda/bin", "debian/usr/bin", "debian/usr/sbin"]);
+        let zone =
+            if self.cluster.count > 1 { format!("zone-{}", self.index) } else { String::new() };
+
+        command
+            .env("PATH", format!("{programs}:/usr/sbin:/usr/bin:/sbin:/bin"))
+            .env(
+                "LD_LIBRARY_PATH",
+                parts(&["debian/usr/lib/x86_64-linux-gnu", "debian/lib/x86_64-linux-gnu"]),
+            )
+            .env("HOME", "/tmp")
+            .env("ZONE", zone)
+            .env_remove("TMPDIR")
+            .env_remove("XDG_RUNTIME_DIR")
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .with_context(|| format!("cannot start {name}"))
+    }
+
+    /// Returns once a process has failed. This also reaps orphans, as PID 1 must.
+    fn supervise(mut self) -> Result<()> {
+        loop {
+            let Some((pid, status)) = wait(WaitOptions::empty())? else { continue };
+            let Some(ended) = self.running.remove(&pid.as_raw_pid().unsigned_abs()) else {
+                continue;
+            };
+
+            // SIGKILL is how a user simulates the loss of a further node.
+            let is_lost_node =
+                ended.is_node && status.terminating_signal() == Some(Signal::KILL.as_raw());
+            ensure!(
+                is_lost_node,
+                "{} exited. Last lines of {}",
+                ended.name,
+                last_lines(&ended.name)
+            );
         }
     }
 }
 
-/// Reads the processes to start, each with the index of its zone.
-fn services(zones: u8) -> Result<Vec<(u8, Service)>> {
-    let mut all = vec![];
-    for zone in 0..zones {
-        let file = if zone == 0 { "services.yaml" } else { "zone.yaml" };
-        let text = fs::read_to_string(format!("{HOME}/config/{file}"))?;
-        let parsed: Vec<Service> =
-            serde_saphyr::from_str(&text.replace("INDEX", &zone.to_string()))
-                .with_context(|| format!("invalid {file}"))?;
-        all.extend(parsed.into_iter().map(|service| (zone, service)));
+/// Copies the files of `tools/node`, with the number of this node in them.
+fn write_config(index: u8) -> Result<()> {
+    for entry in fs::read_dir(format!("{HOME}/config"))? {
+        let entry = entry?;
+        if entry.path().is_file() {
+            let text = fs::read_to_string(entry.path())?.replace("INDEX", &index.to_string());
+            fs::write(Path::new(OWN_CONFIG).join(entry.file_name()), text)?;
+        }
     }
-    Ok(all)
-}
-
-/// Runs the kubelets until one has failed, in a mount namespace of their own.
-pub fn kubelets(zones: u8) -> Result<()> {
-    ensure!(Path::new(HOME).is_dir(), "this command runs only inside a node");
-    mounts::show_memory_cgroup()?;
-    fs::write(KUBELET_WAITS, "")?;
-    wait_for(Path::new(KUBELET_MAY_START))?;
-
-    let (ended, first) = std::sync::mpsc::channel();
-    for zone in 0..zones {
-        let ended = ended.clone();
-        std::thread::spawn(move || ended.send(kubelet(zone)));
-    }
-    first.recv()?
-}
-
-fn kubelet(zone: u8) -> Result<()> {
-    let name = kubelet_name(zone);
-    let mut config = fs::read_to_string(format!("{HOME}/config/kubelet.yaml"))?;
-    if zone > 0 {
-        let port = KUBELET_PORTS + u16::from(zone);
-        config = config.replace("/run/containerd/", &format!("/run/containerd-{zone}/"));
-        config += &format!("port: {port}\nhealthzPort: 0\npodLogsDir: /var/log/pods-{zone}\n");
-    }
-    fs::write(format!("/run/{name}.yaml"), config)?;
-
-    let mut kubelet = Command::new("kubelet");
-    kubelet.args([
-        format!("--config=/run/{name}.yaml"),
-        format!("--kubeconfig={HOME}/sandbox/kubeconfigs/{name}.kubeconfig"),
-        format!("--root-dir=/var/lib/{name}"),
-        format!("--cert-dir=/var/lib/{name}/pki"),
-        format!("--hostname-override={}", node_name(zone)),
-        format!("--node-ip={ADDRESS}"),
-    ]);
-
-    // A kubelet can crash while it starts, and expects a service manager to restart it.
-    for _ in 0..KUBELET_STARTS {
-        let status = kubelet.status().context("cannot run the kubelet")?;
-        eprintln!("the kubelet has ended with {status}");
-    }
-    bail!("the kubelet has ended {KUBELET_STARTS} times")
+    Ok(())
 }
 
 fn log_of(name: &str) -> PathBuf {
@@ -159,32 +212,6 @@ fn log_of(name: &str) -> PathBuf {
 
 fn last_lines(name: &str) -> String {
     log_tail(&log_of(name), 8)
-}
-
-fn start(name: &str, command: &[String], zone: Option<u8>) -> Result<Child> {
-    let (program, args) =
-        command.split_first().with_context(|| format!("{name} has no command"))?;
-    let log = File::options().create(true).append(true).open(log_of(name))?;
-    let parts = |dirs: &[&str]| -> String {
-        dirs.iter().map(|dir| format!("{HOME}/parts/{dir}")).collect::<Vec<_>>().join(":")
-    };
-    let programs = parts(&["bin", "conda/bin", "debian/usr/bin", "debian/usr/sbin"]);
-    Command::new(program)
-        .args(args)
-        .env("PATH", format!("{programs}:/usr/sbin:/usr/bin:/sbin:/bin"))
-        .env(
-            "LD_LIBRARY_PATH",
-            parts(&["debian/usr/lib/x86_64-linux-gnu", "debian/lib/x86_64-linux-gnu"]),
-        )
-        .env("HOME", "/tmp")
-        .env("ZONE", zone.map(|index| format!("zone-{index}")).unwrap_or_default())
-        .env_remove("TMPDIR")
-        .env_remove("XDG_RUNTIME_DIR")
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .with_context(|| format!("cannot start {name}"))
 }
 
 fn wait_for(path: &Path) -> Result<()> {

@@ -1,33 +1,36 @@
-//! Sets up the node's mount namespace, so that nothing in it can change the machine.
+//! Sets up the mount namespaces of the nodes, so that nothing in them can change the machine.
 //!
-//! The root file system, `/sys` and the machine-wide sysctls are read-only. The directories that the
-//! node writes to are in memory, and disappear with it.
+//! The root file system, `/sys`, the cgroups and the machine-wide sysctls are read-only. The directories
+//! that a node writes to are in memory, and disappear with it.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use rustix::mount::{
-    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_change,
-    mount_remount, unmount,
+    MountFlags, MountPropagationFlags, mount, mount_bind, mount_change, mount_remount,
 };
 
-use super::cgroups::{self, Membership};
+use super::options::node_name;
 
-/// The directory in which the node sees its files. `tools/node` refers to these paths.
+/// The directory in which the nodes see their files. `tools/node` refers to these paths.
 pub const HOME: &str = "/run/node";
-/// A read-only view of the memory cgroup, which exists only until the kubelet has taken it over.
-const MEMORY: &str = "/run/memory";
-/// The values that the kubelet requires. It sees these instead of the machine's.
-const KUBELET_SYSCTLS: [(&str, &str); 6] = [
-    ("kernel/panic", "10"),
-    ("kernel/panic_on_oops", "1"),
-    ("kernel/keys/root_maxkeys", "1000000"),
-    ("kernel/keys/root_maxbytes", "25000000"),
-    ("vm/overcommit_memory", "1"),
-    ("vm/panic_on_oom", "0"),
+/// The directory with the configuration of one node.
+pub const OWN_CONFIG: &str = "/run/config";
+/// The directories that each node has for itself.
+const OWN: [&str; 7] = [
+    OWN_CONFIG,
+    "/run/containerd",
+    "/run/netns",
+    "/var/lib/cni",
+    "/var/lib/containerd",
+    "/var/lib/kubelet",
+    "/var/log",
 ];
+/// The directory of local-path-provisioner, as in `tools/node/storage.yaml`.
+const LOCAL_DISKS: &str = "/var/lib/local-path";
 
 /// A file or directory of the machine that appears below [`HOME`].
 pub struct Shared<'a> {
@@ -36,14 +39,13 @@ pub struct Shared<'a> {
     pub writable: bool,
 }
 
-/// Replaces the mounts. `memory` is the directory of the memory cgroup that the node started in.
-pub fn isolate(shared: &[Shared<'_>], memory: &Path) -> Result<()> {
+/// Replaces the machine's mounts with those that all nodes have in common.
+pub fn isolate(shared: &[Shared<'_>]) -> Result<()> {
     // Open everything first, because the new mounts may hide it.
     let open =
         |path: &Path| File::open(path).with_context(|| format!("cannot open {}", path.display()));
     let sources = shared.iter().map(|it| open(it.source)).collect::<Result<Vec<_>>>()?;
-    let hierarchies = cgroups::memberships()?;
-    new_mount("tmpfs", "/run", None)?;
+    new_mount("tmpfs", "/run", MountFlags::empty())?;
     for (it, source) in shared.iter().zip(&sources) {
         let target = format!("{HOME}/{}", it.name);
         fs::create_dir_all(HOME)?;
@@ -54,44 +56,41 @@ pub fn isolate(shared: &[Shared<'_>], memory: &Path) -> Result<()> {
         }
         bind(format!("/proc/self/fd/{}", source.as_raw_fd()), &target, it.writable)?;
     }
-    fs::create_dir(MEMORY)?;
-    bind(memory, MEMORY, false)?;
-    for dir in ["/tmp", "/var/lib", "/var/log"] {
-        new_mount("tmpfs", dir, None)?;
+    for dir in ["/tmp", "/var/lib"] {
+        new_mount("tmpfs", dir, MountFlags::empty())?;
     }
     // conda packages contain their own path, which one of the new mounts may have hidden.
     for it in shared.iter().filter(|it| it.name == "parts" && !it.source.exists()) {
         fs::create_dir_all(it.source)?;
         bind(format!("{HOME}/{}", it.name), &it.source.to_string_lossy(), false)?;
     }
-    replace_sys(&hierarchies)?;
+    read_only("/")
+}
+
+/// Adds the mounts of one node.
+pub fn add_own(index: u8) -> Result<()> {
+    for dir in OWN {
+        fs::create_dir_all(dir)?;
+        new_mount("tmpfs", dir, MountFlags::empty())?;
+    }
+
+    let disks = format!("{HOME}/storage/disks/local/{}", node_name(index));
+    fs::create_dir_all(&disks)?;
+    fs::create_dir_all(LOCAL_DISKS)?;
+    bind(disks, LOCAL_DISKS, true)?;
+
+    new_mount("sysfs", "/sys", MountFlags::RDONLY)?;
+    // The kubelet does not start without this file system. Every kernel has it, even beside cgroup v1.
+    new_mount("cgroup2", "/sys/fs/cgroup", MountFlags::RDONLY)?;
     protect_sysctls()?;
-    read_only("/")?;
+
     // The volumes that the kubelet mounts must be visible to containerd.
     let shared = MountPropagationFlags::SHARED | MountPropagationFlags::REC;
     mount_change("/", shared).context("cannot share the node's mounts")
 }
 
-/// Mounts a `/sys` for the node's network, and every cgroup hierarchy except memory. runc creates
-/// cgroups in each hierarchy that it sees.
-fn replace_sys(hierarchies: &[Membership]) -> Result<()> {
-    unmount(cgroups::ROOT, UnmountFlags::DETACH).context("cannot unmount the machine's cgroups")?;
-    new_mount("sysfs", "/sys", None)?;
-    read_only("/sys")?;
-    new_mount("tmpfs", cgroups::ROOT, None)?;
-    fs::create_dir(Path::new(cgroups::ROOT).join("memory"))?;
-    for Membership { controllers, .. } in hierarchies.iter().filter(|it| !it.has_memory()) {
-        let target = format!("{}/{controllers}", cgroups::ROOT);
-        fs::create_dir(&target)?;
-        new_mount("cgroup", &target, Some(controllers))?;
-        for alias in controllers.split(',').filter(|alias| alias != controllers) {
-            std::os::unix::fs::symlink(controllers, Path::new(cgroups::ROOT).join(alias))?;
-        }
-    }
-    Ok(())
-}
-
-/// Makes all sysctls read-only, except those of the node's network namespace.
+/// Makes all sysctls read-only, except those of the node's network namespace. The kernel lets the
+/// machine's root write to them from any user namespace, and a kubelet tries that.
 fn protect_sysctls() -> Result<()> {
     for entry in fs::read_dir("/proc/sys")? {
         let dir = entry?.path();
@@ -99,32 +98,11 @@ fn protect_sysctls() -> Result<()> {
             bind(&dir, &dir.to_string_lossy(), false)?;
         }
     }
-    for (name, value) in KUBELET_SYSCTLS {
-        let (file, sysctl) =
-            (format!("/run/{}", name.replace('/', ".")), format!("/proc/sys/{name}"));
-        if Path::new(&sysctl).exists() {
-            fs::write(&file, value)?;
-            bind(&file, &sysctl, false)?;
-        }
-    }
     Ok(())
 }
 
-/// Shows the memory cgroup, read-only, to the current mount namespace alone. The kubelet does not
-/// start without it.
-pub fn show_memory_cgroup() -> Result<()> {
-    mount_change(cgroups::ROOT, MountPropagationFlags::PRIVATE)?;
-    bind(MEMORY, &format!("{}/memory", cgroups::ROOT), false)
-}
-
-/// Removes the last view of the memory cgroup from the node's main mount namespace.
-pub fn hide_memory_cgroup() -> Result<()> {
-    unmount(MEMORY, UnmountFlags::empty()).context("cannot unmount the memory cgroup")
-}
-
-fn new_mount(kind: &str, target: &str, options: Option<&str>) -> Result<()> {
-    let options = options.map(std::ffi::CString::new).transpose()?;
-    mount(kind, target, kind, MountFlags::empty(), options.as_deref())
+fn new_mount(kind: &str, target: &str, flags: MountFlags) -> Result<()> {
+    mount(kind, target, kind, flags, None)
         .with_context(|| format!("cannot mount {kind} on {target}"))
 }
 
@@ -135,6 +113,17 @@ fn bind(source: impl AsRef<Path>, target: &str, writable: bool) -> Result<()> {
 
 /// `BIND` limits the change to this mount. The file system stays writable for the machine.
 fn read_only(target: &str) -> Result<()> {
-    mount_remount(target, MountFlags::BIND | MountFlags::RDONLY, "")
+    // A user namespace cannot drop these flags from a mount of the machine.
+    let locked = [
+        (StatVfsMountFlags::NOSUID, MountFlags::NOSUID),
+        (StatVfsMountFlags::NODEV, MountFlags::NODEV),
+        (StatVfsMountFlags::NOEXEC, MountFlags::NOEXEC),
+    ];
+    let current = statvfs(target)?.f_flag;
+    let kept = MountFlags::from_iter(
+        locked.into_iter().filter(|it| current.contains(it.0)).map(|it| it.1),
+    );
+
+    mount_remount(target, MountFlags::BIND | MountFlags::RDONLY | kept, "")
         .with_context(|| format!("cannot make {target} read-only"))
 }

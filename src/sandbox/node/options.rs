@@ -6,7 +6,7 @@ use super::support;
 
 /// The name of the node's process, and of its log.
 pub const PROCESS: &str = "node";
-/// The node's address. Pods reach the API server, DNS and S3 there.
+/// The first node's address. Pods reach the API server, DNS and S3 there.
 pub const ADDRESS: &str = "10.99.0.1";
 /// The Service CIDR, and the address of the `kubernetes` Service.
 pub const SERVICES: &str = "10.96.0.0/16";
@@ -14,14 +14,14 @@ pub const FIRST_SERVICE: &str = "10.96.0.1";
 /// The socket in the sandbox's directory that leads to the API server.
 pub const API_SOCKET: &str = "api.sock";
 
-/// Returns the name of the Node in the zone with this index.
-pub fn node_name(zone: u8) -> String {
-    format!("node-{zone}")
-}
+/// The flags of `unshare` for the namespaces that each node has for itself.
+pub const NAMESPACES: [&str; 7] =
+    ["--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child", "--mount-proc"];
+/// The most nodes of one sandbox. Each keeps its images in memory.
+pub const MAX_NODES: u8 = 8;
 
-/// Returns the name of the kubelet in the zone with this index, which its files have too.
-pub fn kubelet_name(zone: u8) -> String {
-    if zone == 0 { "kubelet".to_owned() } else { format!("kubelet-{zone}") }
+pub fn node_name(index: u8) -> String {
+    format!("node-{index}")
 }
 
 /// The directories of a node on the machine.
@@ -30,7 +30,7 @@ pub struct Directories {
     pub checkout: PathBuf,
     pub parts: PathBuf,
     pub storage: PathBuf,
-    pub zones: u8,
+    pub count: u8,
 }
 
 impl Directories {
@@ -39,7 +39,7 @@ impl Directories {
     }
 }
 
-/// The directories that a node is made of, and the API server's port on the machine's loopback.
+/// The directories that the nodes are made of.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Inputs {
     #[arg(long)]
@@ -50,10 +50,25 @@ pub struct Inputs {
     pub config: PathBuf,
     #[arg(long)]
     pub storage: PathBuf,
+    #[command(flatten)]
+    pub cluster: Cluster,
+}
+
+/// The values that every node of a sandbox needs.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Cluster {
+    /// The API server's port on the machine's loopback.
     #[arg(long)]
     pub api_port: u16,
-    #[arg(long, default_value_t = 1)]
-    pub zones: u8,
+    /// The number of nodes.
+    #[arg(long)]
+    pub count: u8,
+}
+
+impl Cluster {
+    pub fn flags(self) -> [String; 2] {
+        [format!("--api-port={}", self.api_port), format!("--count={}", self.count)]
+    }
 }
 
 /// Options for [`Sandbox::start_with_real_node`](crate::sandbox::Sandbox::start_with_real_node).
@@ -66,9 +81,9 @@ pub struct RealNode {
     /// with the sandbox, and several sandboxes can share it. Defaults to a directory inside the
     /// sandbox.
     pub storage: Option<PathBuf>,
-    /// The number of zones. Each has one Node with its own kubelet, and with several zones a volume
-    /// can be mounted only in its own. Defaults to 1.
-    pub zones: u8,
+    /// The number of nodes, from 1 to 8. With several, each is a zone, and a volume can be mounted only
+    /// in its own. Defaults to 1.
+    pub count: u16,
     /// The binary in Reprieve's image. Defaults to the binary of the sandbox.
     pub operator: Option<PathBuf>,
     pub(in crate::sandbox) images: Vec<ProgramImage>,
@@ -90,7 +105,7 @@ impl Default for RealNode {
         Self {
             checkout: env!("CARGO_MANIFEST_DIR").into(),
             storage: None,
-            zones: 1,
+            count: 1,
             operator: None,
             images: vec![],
             roots: vec![],

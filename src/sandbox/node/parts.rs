@@ -4,8 +4,8 @@
 //! ```text
 //! conda/    the packages in tools/node/conda.lock
 //! debian/   the packages in tools/node/debian.lock, unpacked
-//! bin/      the programs of the Go modules tools/csi and tools/s3
-//! *.tar     the images pause and postgres
+//! bin/      the programs of the Go modules tools/csi, tools/policies and tools/s3
+//! *.tar     the images pause, busybox and postgres
 //! ```
 
 use std::fs::{self, File};
@@ -18,25 +18,35 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::image;
-use crate::cluster::objects::digest::digest_of;
 use crate::sandbox::binaries::prebuilt::conda_create;
 use crate::sandbox::binaries::{COMPILE_FLAGS, cache_folder};
 use crate::sandbox::process::output;
 use crate::sandbox::progress::Progress;
 
 /// The Go modules below `tools/`, and the packages to build from each.
-const GO_MODULES: [(&str, &[&str]); 2] = [("csi", &[".", "tool"]), ("s3", &["tool"])];
+const GO_MODULES: [(&str, &[&str]); 3] =
+    [("csi", &[".", "tool"]), ("policies", &["."]), ("s3", &["tool"])];
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 /// Written last. The directory cannot be renamed instead, because conda packages contain its path.
 const COMPLETE: &str = "complete";
 /// Change this to rebuild cached parts after a change to this file or to the images.
-const LAYOUT_VERSION: &str = "1";
+const LAYOUT_VERSION: &str = "2";
+
+/// Whether [`locate`] would return at once.
+pub fn are_ready(checkout: &Path) -> bool {
+    directory(&checkout.join("tools")).is_ok_and(|dir| dir.join(COMPLETE).exists())
+}
+
+fn directory(tools: &Path) -> Result<PathBuf> {
+    Ok(cache_folder()?.join("node").join(key(tools)?))
+}
 
 /// Returns the directory of the parts, and creates it if necessary. That blocks for minutes.
 pub fn locate(checkout: &Path) -> Result<PathBuf> {
-    let (tools, cache) = (checkout.join("tools"), cache_folder()?.join("node"));
-    let dir = cache.join(key(&tools)?);
-    fs::create_dir_all(&cache).with_context(|| format!("cannot create {}", cache.display()))?;
+    let tools = checkout.join("tools");
+    let dir = directory(&tools)?;
+    let cache = dir.parent().context("the cache has no directory")?;
+    fs::create_dir_all(cache).with_context(|| format!("cannot create {}", cache.display()))?;
     let lock = File::create(cache.join("lock"))?;
     lock.lock().context("cannot lock the cache of the real node")?;
     if dir.join(COMPLETE).exists() {
@@ -49,10 +59,11 @@ pub fn locate(checkout: &Path) -> Result<PathBuf> {
     let mut step = Progress::Visible
         .step("preparing the real node (first start only; about 10 minutes on 2 cores)");
     step.update("downloading packages");
-    let (conda_pins, debian_pins) =
-        (pins(&tools.join("node/conda.lock"))?, pins(&tools.join("node/debian.lock"))?);
+    let conda_pins = pins(&tools.join("node/conda.lock"))?;
+    let mut unpack = Command::new("bash");
+    unpack.arg(tools.join("node/unpack.sh")).arg(dir.join("debian"));
+    with_retries(|| output(&mut unpack).map(drop))?;
     with_retries(|| conda(&conda_pins, &dir.join("conda")))?;
-    with_retries(|| debian(&debian_pins, &dir))?;
     for (module, packages) in GO_MODULES {
         step.update(&format!("building tools/{module}"));
         let mut go = Command::new("go");
@@ -61,7 +72,7 @@ pub fn locate(checkout: &Path) -> Result<PathBuf> {
         go.env("GOFLAGS", "-mod=readonly").env("GOWORK", "off").env("GOGC", "400");
         with_retries(|| output(&mut go).map(drop))?;
     }
-    image::pause(&dir)?;
+    image::busybox(&dir)?;
     image::postgres(&dir)?;
     fs::write(dir.join(COMPLETE), "")?;
     step.done("prepared the real node");
@@ -125,36 +136,4 @@ fn conda(pins: &[Pin], prefix: &Path) -> Result<()> {
         ensure!(record["sha256"] == **sha256, "{package} does not match tools/node/conda.lock");
     }
     Ok(())
-}
-
-fn debian(pins: &[Pin], parts: &Path) -> Result<()> {
-    // A private package index leaves the machine's own unchanged.
-    let work = parts.join("apt");
-    let _ = fs::remove_dir_all(&work);
-    fs::create_dir_all(work.join("lists/partial"))?;
-    let apt = |action: &str| {
-        let mut apt = Command::new("apt-get");
-        apt.args(["-qq", "-o", "APT::Sandbox::User=root"]).current_dir(&work);
-        apt.arg("-o").arg(format!("Dir::State::Lists={}/lists", work.display()));
-        apt.arg("-o").arg(format!("Dir::Cache={}", work.display())).arg(action);
-        apt
-    };
-    // An unrelated source may fail. The download reports a package that is missing as a result.
-    let updated = output(&mut apt("update"));
-    output(apt("download").args(pins.iter().map(|pin| &pin.package))).with_context(
-        || match updated {
-            Ok(_) => "if Debian has replaced a version, update tools/node/debian.lock".to_owned(),
-            Err(error) => format!("{error:#}"),
-        },
-    )?;
-    for entry in fs::read_dir(&work)? {
-        let file = entry?.path();
-        if file.extension().is_some_and(|extension| extension == "deb") {
-            let digest = digest_of(&fs::read(&file)?);
-            let is_pinned = pins.iter().any(|pin| digest == format!("sha256:{}", pin.sha256));
-            ensure!(is_pinned, "{} does not match tools/node/debian.lock", file.display());
-            output(Command::new("dpkg-deb").arg("--extract").arg(file).arg(parts.join("debian")))?;
-        }
-    }
-    Ok(fs::remove_dir_all(work)?)
 }

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::api::storage::v1::CSINode;
 use kube::{Api, Client};
 
-use super::options::{Directories, Inputs, PROCESS, RealNode, kubelet_name, node_name};
+use super::options::{Cluster, Directories, Inputs, MAX_NODES, PROCESS, RealNode, node_name};
 use super::{image, launch, parts};
 use crate::sandbox::apply::Applier;
 use crate::sandbox::certs::Authority;
@@ -20,6 +20,11 @@ use crate::sandbox::wait::nodes_are_ready;
 /// Checks the machine and returns the directory of the node's programs. The first call blocks for
 /// minutes.
 pub fn locate(node: &RealNode) -> Result<PathBuf> {
+    ensure!(
+        (1..=MAX_NODES.into()).contains(&node.count),
+        "a sandbox has 1 to {MAX_NODES} real nodes, not {}",
+        node.count
+    );
     if let Some(reason) = node.unavailable() {
         bail!(reason);
     }
@@ -51,7 +56,7 @@ pub fn prepare(
         checkout: node.checkout.canonicalize()?,
         parts,
         storage: storage.canonicalize()?,
-        zones: node.zones.max(1),
+        count: node.count.try_into()?,
     })
 }
 
@@ -60,7 +65,7 @@ pub fn write_kubeconfigs(
     layout: &Layout,
     authority: &Authority,
     endpoint: &Endpoint,
-    zones: u8,
+    count: u8,
 ) -> Result<()> {
     let write = |file: &str, user: &str, groups: &[&str]| {
         let identity = authority.client(user, groups)?;
@@ -70,8 +75,13 @@ pub fn write_kubeconfigs(
     write("kube-proxy", "system:kube-proxy", &[])?;
     write("coredns", "coredns", &["system:masters"])?;
     write("csi", "csi", &["system:masters"])?;
-    for zone in 0..zones {
-        write(&kubelet_name(zone), &format!("system:node:{}", node_name(zone)), &["system:nodes"])?;
+    write("policies", "policies", &["system:masters"])?;
+    for index in 0..count {
+        write(
+            &format!("kubelet-{index}"),
+            &format!("system:node:{}", node_name(index)),
+            &["system:nodes"],
+        )?;
     }
     Ok(())
 }
@@ -92,27 +102,26 @@ pub async fn start(
         let applied = async { applier.apply_all(documents(&fs::read_to_string(&file)?)?).await };
         applied.await.with_context(|| format!("cannot apply {}", file.display()))?;
     }
+    let api_port =
+        url::Url::parse(&endpoint.server)?.port().context("the API server has no port")?;
     let inputs = Inputs {
         sandbox: layout.root.clone(),
         parts: dirs.parts.clone(),
         config: dirs.config(),
         storage: dirs.storage.clone(),
-        zones: dirs.zones,
-        api_port: url::Url::parse(&endpoint.server)?
-            .port()
-            .context("the API server has no port")?,
+        cluster: Cluster { api_port, count: dirs.count },
     };
     let args = launch::arguments(PROCESS, &inputs);
     Spec { name: PROCESS.to_owned(), program: reprieve.to_owned(), args }.start(&layout.root)
 }
 
-/// Whether every zone accepts Pods with volumes.
-pub async fn is_ready(admin: &Client, zones: u8) -> bool {
-    for zone in 0..zones {
-        let drivers = Api::<CSINode>::all(admin.clone()).get(&node_name(zone)).await;
+/// Whether every node accepts Pods with volumes.
+pub async fn is_ready(admin: &Client, count: u8) -> bool {
+    for index in 0..count {
+        let drivers = Api::<CSINode>::all(admin.clone()).get(&node_name(index)).await;
         if !drivers.is_ok_and(|node| serde_json::json!(node)["spec"]["drivers"][0].is_object()) {
             return false;
         }
     }
-    nodes_are_ready(admin, zones.into()).await
+    nodes_are_ready(admin, count.into()).await
 }

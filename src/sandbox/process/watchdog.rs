@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 
 use super::kill_marked;
-use crate::sandbox::node::cgroups;
+use crate::sandbox::node::ids;
 
 /// The file that identifies a sandbox directory. A directory without it is never removed.
 const MARKER: &str = ".reprieve-sandbox";
@@ -105,7 +105,7 @@ pub(in crate::sandbox) fn clean_up(dir: &Path) -> Result<()> {
     if !dir.join(MARKER).is_file() {
         return Ok(());
     }
-    cgroups::remove(dir)?;
+
     // Retry briefly, because a killed process may still complete a write.
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {
@@ -130,7 +130,7 @@ fn remove(dir: &Path) -> std::io::Result<()> {
             continue;
         }
         if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
+            ids::remove_dir(&entry.path())?;
         } else {
             fs::remove_file(entry.path())?;
         }

@@ -17,7 +17,7 @@ use crate::tools::run_checked;
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const STORE: &str = "s3://backups/reprieve";
 const PASSWORD: &str = "only-the-tenant-knows-this-password";
-/// The node cannot enforce memory limits, and has too few cores for the requests.
+/// The node has too few cores for the requests.
 const WITHOUT_RESOURCES: &str = r#"
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy

@@ -14,8 +14,6 @@ use crate::tools::run_checked;
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 /// The node has the image under this name.
 const IMAGE: &str = "--set image.repository=reprieve,image.tag=sandbox";
-/// The node cannot enforce memory limits.
-const NO_LIMITS: &str = "--set resources.limits=null,data.gateway.resources.limits=null,data.mover.resources.limits=null";
 
 const SERVED: &str = "read text < /files/text; echo $text $value";
 const ACCEPTANCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acceptance");
@@ -86,8 +84,7 @@ fn expect_intact(stage: &Stage, name: &str, password: &str) {
 fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
     let shell = terminal(stage, "");
     let script = format!(
-        "{ACCEPTANCE}/run.sh --kubeconfig {} --image reprieve:sandbox --tenant-image postgres:sandbox \
-         {NO_LIMITS} {flags}",
+        "{ACCEPTANCE}/run.sh --kubeconfig {} --image reprieve:sandbox --tenant-image postgres:sandbox {flags}",
         stage.sandbox.admin_kubeconfig().display()
     );
     let run = |text: String| shell.run(&[Block { text, ..block("README.md", "") }]);
@@ -147,7 +144,7 @@ async fn lose_everything(deployed: &[&str]) {
         .iter()
         .map(|name| (add_tenant(&new, name), new.volume_of(name, "files").1))
         .collect();
-    let shell = terminal(&new, &format!("{IMAGE} {NO_LIMITS}"));
+    let shell = terminal(&new, IMAGE);
     let keys = shell.work_dir().join("reprieve-keys");
     fs::create_dir(&keys).unwrap();
     for name in KEYS {
@@ -189,7 +186,7 @@ async fn the_readme_protects_files_disks_and_a_cluster_that_starts_empty() {
 #[ignore = "cargo test-all data"]
 async fn the_guides_install_reprieve_and_recover_a_disk_and_its_files() {
     let Some(stage) = Stage::bare(None).await else { return };
-    let shell = terminal(&stage, &format!("{IMAGE} {NO_LIMITS} --wait"));
+    let shell = terminal(&stage, &format!("{IMAGE} --wait"));
     // The guide's values are an example, and its user confirms each plan on a terminal.
     let follow = |page: &str, start: &str, flags: &str, time: &str| {
         let mut step = block(page, start);
@@ -234,11 +231,31 @@ async fn the_acceptance_script_needs_no_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn the_acceptance_script_restores_a_copy_on_the_storage_of_kind() {
+    let Some(stage) = Stage::bare(None).await else { return };
+    stage.use_local_path();
+    let crds = ["volumesnapshots", "volumesnapshotcontents", "volumesnapshotclasses"];
+    for crd in crds {
+        stage.admin.kubectl(&format!("delete crd {crd}.snapshot.storage.k8s.io")).expect_ok();
+    }
+
+    let work =
+        expect_accepted(&stage, "--store s3://backups/reprieve").work_dir().join("acceptance");
+    let rollbacks = stage.admin.get("restores")["items"].to_string();
+    assert!(
+        rollbacks.contains("RolledBack"),
+        "{}",
+        fs::read_to_string(work.join("check.txt")).unwrap()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn a_trial_needs_no_image() {
     let Some(stage) = Stage::bare(None).await else { return };
     let steps = ["mkdir", "kubectl create namespace"].map(|start| block("docs/trial.md", start));
-    terminal(&stage, &format!("{IMAGE} {NO_LIMITS}")).run(&steps);
+    terminal(&stage, IMAGE).run(&steps);
     assert_eq!(stage.admin.get("secret payment -n shop")["data"]["key"], "b25seS1jb3B5");
 }
 
@@ -246,7 +263,7 @@ async fn a_trial_needs_no_image() {
 #[ignore = "cargo test-all snapshots"]
 async fn a_trial_on_a_pvc_restores_a_namespace_and_moves_to_a_bucket() {
     let Some(stage) = Stage::bare(None).await else { return };
-    let shell = terminal(&stage, &format!("{IMAGE} {NO_LIMITS}"));
+    let shell = terminal(&stage, IMAGE);
     let steps = ["kubectl reprieve init", "kubectl create namespace"];
     shell.run(&steps.map(|start| block("docs/trial.md", start)));
     let run = |text: &str| shell.run(&[Block { text: text.to_owned(), ..block("README.md", "") }]);

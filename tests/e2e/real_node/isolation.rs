@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 
 use reprieve::sandbox::RealNode;
 use reprieve::sandbox::process::marked;
+use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::io::Errno;
 
 use super::stage::eventually;
 use crate::support::user::REPRIEVE;
@@ -40,10 +42,22 @@ fn names_in(dir: impl AsRef<Path>) -> BTreeSet<String> {
         .collect()
 }
 
-fn memory_cgroup(pid: &str) -> Option<String> {
-    read(format!("/proc/{pid}/cgroup"))
-        .lines()
-        .find_map(|line| Some(line.split_once(":memory:")?.1.to_owned()))
+/// Returns the directory of this process's cgroup in each hierarchy.
+fn own_cgroups() -> Vec<String> {
+    let directory = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        Some(format!("/sys/fs/cgroup/{}{path}", controllers.trim_start_matches("name=")))
+    };
+    read("/proc/self/cgroup").lines().filter_map(directory).collect()
+}
+
+/// Asks the kernel about the mount, because a write that succeeds would change the machine.
+fn is_read_only(pid: &str, path: &str) -> bool {
+    let mount = statvfs(format!("/proc/{pid}/root{path}"));
+    mount.map_or_else(
+        |error| error == Errno::NOENT,
+        |it| it.f_flag.contains(StatVfsMountFlags::RDONLY),
+    )
 }
 
 fn namespace(pid: &str, kind: &str) -> Option<PathBuf> {
@@ -51,27 +65,27 @@ fn namespace(pid: &str, kind: &str) -> Option<PathBuf> {
 }
 
 fn machine_state() -> BTreeMap<String, String> {
-    let memory = format!("/sys/fs/cgroup/memory{}", memory_cgroup("self").unwrap_or_default());
-    let limits = ["limit_in_bytes", "soft_limit_in_bytes", "swappiness"]
-        .map(|it| format!("{memory}/memory.{it}"));
+    let cgroups = own_cgroups();
+    let limits = ["limit_in_bytes", "soft_limit_in_bytes", "swappiness", "max", "high"];
+    let limits = cgroups.iter().flat_map(|dir| limits.map(|it| format!("{dir}/memory.{it}")));
     let files = SYSCTLS.map(|it| format!("/proc/sys/{it}")).into_iter().chain(limits);
     let files = files.chain(
         ["/proc/self/mounts", "/proc/net/route", "/proc/sys/kernel/hostname"].map(str::to_owned),
     );
     let dirs = [
-        &memory,
         "/sys/class/net",
         "/var/lib/kubelet",
         "/var/lib/containerd",
         "/var/log/pods",
         "/run/containerd",
     ];
+    let dirs = dirs.into_iter().chain(cgroups.iter().map(String::as_str));
     let listings = dirs.map(|dir| (dir.to_owned(), format!("{:?}", names_in(dir))));
     files.map(|file| (file.clone(), read(file))).chain(listings).collect()
 }
 
 /// Returns a process and all its descendants. Containers do not inherit the sandbox's environment.
-fn family(root: &str) -> BTreeSet<String> {
+pub fn family(root: &str) -> BTreeSet<String> {
     let parent = |pid: &String| {
         Some(read(format!("/proc/{pid}/stat")).rsplit_once(") ")?.1.split(' ').nth(1)?.to_owned())
     };
@@ -86,7 +100,7 @@ fn family(root: &str) -> BTreeSet<String> {
     all
 }
 
-fn command_line(pid: &str) -> String {
+pub fn command_line(pid: &str) -> String {
     read(format!("/proc/{pid}/cmdline")).replace('\0', " ")
 }
 
@@ -95,7 +109,9 @@ fn command_line(pid: &str) -> String {
 #[ignore = "started by the_node_is_isolated_and_leaves_nothing_after_sigkill"]
 async fn owner() {
     let Some(report) = std::env::var_os("REPRIEVE_TEST_REPORT_TO") else { return };
-    let stage = super::stage::Stage::start(None, &[]).await.expect("a real node");
+    let mut node = RealNode::default();
+    node.count = 2;
+    let stage = super::stage::Stage::start_on(node, &[]).await.expect("a real node");
     fs::write(report, stage.sandbox.dir().as_os_str().as_encoded_bytes())
         .expect("report the directory");
     // The parent holds the other end, so this also ends if the parent does.
@@ -105,7 +121,10 @@ async fn owner() {
 #[test]
 #[ignore = "cargo test-all snapshots"]
 fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
-    if crate::tools::prerequisites::real_node(&RealNode::default()).is_none() {
+    if crate::tools::prerequisites::real_node(&RealNode::default())
+        .and_then(|()| crate::tools::prerequisites::root())
+        .is_none()
+    {
         return;
     }
     let (before, scratch) = (machine_state(), tempfile::tempdir().expect("a directory"));
@@ -128,26 +147,33 @@ fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
             "{program} is not running"
         );
     }
+    let kubelets =
+        Vec::from_iter(processes.iter().filter(|pid| command_line(pid).starts_with("kubelet ")));
+    assert_eq!(kubelets.len(), 2);
+    assert_ne!(namespace(kubelets[0], "net"), namespace(kubelets[1], "net"));
+    for pid in &kubelets {
+        let of_machine =
+            SYSCTLS.iter().filter(|it| !it.starts_with("net/")).map(|it| format!("/proc/sys/{it}"));
+        for path in of_machine.chain(["/", "/sys", "/sys/fs/cgroup"].map(str::to_owned)) {
+            assert!(is_read_only(pid, &path), "a kubelet can write to {path}");
+        }
+        assert!(!is_read_only(pid, "/proc/sys/net"));
+        let routes = read(format!("/proc/{pid}/net/route"));
+        assert!(routes.lines().all(|it| it.split('\t').nth(1) != Some("00000000")), "{routes}");
+    }
     for pid in &processes {
         let what = command_line(pid);
+        let cgroups = read(format!("/proc/{pid}/cgroup"));
+        // A process that has just ended has no command line.
         assert!(
-            memory_cgroup(pid).is_none_or(|it| Some(it) == memory_cgroup("self")),
-            "{what} left the memory cgroup"
+            cgroups == read("/proc/self/cgroup") || command_line(pid).is_empty(),
+            "{what} is in {cgroups}"
         );
-        for kind in ["net", "mnt", "pid", "ipc", "uts"] {
+        for kind in ["user", "net", "mnt", "pid", "ipc", "uts"] {
             assert_ne!(
                 namespace(pid, kind),
                 namespace("self", kind),
                 "{what} shares the {kind} namespace"
-            );
-        }
-        for mount in read(format!("/proc/{pid}/mounts"))
-            .lines()
-            .filter(|it| it.contains(" cgroup ") && it.contains("memory"))
-        {
-            assert!(
-                mount.contains(" cgroup ro,"),
-                "{what} can write to the memory cgroup: {mount}"
             );
         }
     }
@@ -165,11 +191,6 @@ fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
     }
     assert_eq!(machine_state(), before);
 
-    let cgroups = read(dir.join("cgroups"));
-    assert!(
-        cgroups.lines().count() > 2 && cgroups.lines().all(|it| Path::new(it).is_dir()),
-        "{cgroups}"
-    );
     let alive: Vec<(String, String)> = processes
         .iter()
         .map(|pid| (pid.clone(), command_line(pid)))
@@ -180,16 +201,14 @@ fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
     eventually("the processes to exit", || {
         marked(&dir).is_empty() && alive.iter().all(|(pid, what)| command_line(pid) != *what)
     });
-    eventually("the directory and the cgroups to go", || {
-        !dir.exists() && cgroups.lines().all(|it| !Path::new(it).exists())
-    });
+    eventually("the directory to go", || !dir.exists());
     assert_eq!(machine_state(), before);
 }
 
 #[test]
 #[ignore = "cargo test-all tools"]
-fn without_root_the_command_explains_that_in_one_line() {
-    if crate::tools::prerequisites::real_node(&RealNode::default()).is_none() {
+fn a_user_without_ids_gets_the_cause_in_one_line() {
+    if crate::tools::prerequisites::root().is_none() {
         return;
     }
     // Another user may not be able to reach the build directory.
@@ -203,7 +222,9 @@ fn without_root_the_command_explains_that_in_one_line() {
     let output = output.expect("run the command");
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(
-        !output.status.success() && message.lines().count() == 1 && message.contains("needs root"),
+        !output.status.success()
+            && message.lines().count() == 1
+            && message.contains("the real node needs"),
         "{message}"
     );
 }
@@ -213,6 +234,7 @@ pub fn first_process(dir: &std::path::Path) -> String {
     let is_first = |pid: &String| {
         let status = read(format!("/proc/{pid}/status"));
         status.lines().any(|it| it.starts_with("NSpid") && it.ends_with("\t1"))
+            && command_line(pid).contains(" node-init ")
     };
     marked(dir).iter().map(u32::to_string).find(is_first).expect("the node's first process")
 }

@@ -9,6 +9,7 @@ mod controllers;
 mod crashes;
 mod data;
 mod defaults;
+mod driver;
 mod first_pages;
 mod game_day;
 mod install;

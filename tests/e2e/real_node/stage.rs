@@ -51,6 +51,8 @@ impl Stage {
         // This shows whether a test fails with an earlier release.
         node.operator = std::env::var_os("REPRIEVE_TEST_OPERATOR").map(PathBuf::from);
         crate::tools::prerequisites::real_node(&node)?;
+        // The tests read and change the files of containers.
+        crate::tools::prerequisites::root()?;
         let sandbox = Sandbox::start_with_real_node(Options::new(REPRIEVE), node)
             .await
             .expect("start the node");
@@ -126,6 +128,17 @@ impl Stage {
         (fields["metadata"], fields["provisioner"]) =
             (json!({"name": name}), json!("csi.sandbox.reprieve.dev"));
         self.admin.create(&fields).expect_ok();
+    }
+
+    /// Replaces the sandbox's storage with that of kind and k3s, which has no snapshots.
+    pub fn use_local_path(&self) {
+        self.admin.kubectl("delete storageclass,volumesnapshotclass standard").expect_ok();
+        let metadata = json!({"name": "local-path", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}});
+        let class = json!({
+            "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata,
+            "provisioner": "rancher.io/local-path", "volumeBindingMode": "WaitForFirstConsumer",
+        });
+        self.admin.create(&class).expect_ok();
     }
 
     /// Sets the window of the recycle bin in the default policy. 0 turns it off.

@@ -5,8 +5,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
+use crate::real_node::isolation::{command_line, family, first_process};
 use crate::real_node::stage::Stage;
-use crate::support::checks::text;
 use crate::support::user::condition;
 use crate::tools::run_checked;
 
@@ -20,18 +20,11 @@ fn run_script(tenant: &Tenant<'_>) -> String {
     format!("{undo} --yes --revert")
 }
 
-/// Sends SIGKILL to the processes in the container of this stage's operator.
+/// Sends SIGKILL to this stage's operator.
 fn kill_operator(stage: &Stage) {
-    let pods = stage.admin.get("pods -n reprieve-system");
-    let id = text(&pods["items"][0]["status"]["containerStatuses"][0]["containerID"]);
-    let id = id.strip_prefix("containerd://").expect("a running container");
-
-    let processes = std::fs::read_dir("/proc").expect("list the processes").flatten();
-    let own = processes.filter(|process| {
-        std::fs::read_to_string(process.path().join("cgroup"))
-            .is_ok_and(|groups| groups.contains(id))
-    });
-    run_checked(Command::new("kill").arg("-KILL").args(own.map(|process| process.file_name())));
+    let processes = family(&first_process(stage.sandbox.dir()));
+    let operator = processes.iter().filter(|pid| command_line(pid).starts_with("/reprieve run"));
+    run_checked(Command::new("kill").arg("-KILL").args(operator));
 }
 
 #[tokio::test(flavor = "multi_thread")]

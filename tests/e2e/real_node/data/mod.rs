@@ -11,6 +11,8 @@ mod fleet;
 mod lost_disks;
 mod new_cluster;
 mod no_harm;
+mod nodes;
+mod policies;
 mod queue;
 mod repairs;
 mod sources;

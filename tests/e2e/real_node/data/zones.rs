@@ -11,7 +11,7 @@ use crate::support::user::{expect_condition, steps};
 /// Starts three zones with the class `zonal`, whose provisioner chooses the zone. A disk is deleted with its PVC.
 pub async fn three_zones(helm_args: &[&str]) -> Option<Stage> {
     let mut node = RealNode::default();
-    node.zones = 3;
+    node.count = 3;
 
     let stage = Stage::start_on(node, &[&WITH_DATA[..], helm_args].concat()).await?;
     stage.set_bin(0);

@@ -15,7 +15,7 @@ use crate::support::user::condition;
 const GUIDE: &str = "docs/gitops.md";
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 pub const APPROVERS: [&str; 3] = ["bob", "carol", "dave"];
-/// The node cannot enforce memory limits.
+/// The node has too few cores for the requests.
 const MOVERS: &str =
     r#"  REPRIEVE_MOVER_SETTINGS: '{"image": "reprieve:sandbox", "keepLastSnapshot": true}'"#;
 
