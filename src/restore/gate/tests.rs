@@ -135,6 +135,10 @@ fn a_missing_member_returns_beside_a_running_one_only_with_consent() {
     let users = proposal.writes.values().flatten().cloned().collect();
     let without_workload = Proposal { writes: [].into(), users, ..proposal.clone() };
     assert!(matches!(*judge(&tenant, &without_workload).unwrap_err(), Harm::OutdatedMember { .. }));
+    let mut scaled_down = tenant.clone();
+    let stopped = Outline { replicas: 0, ..without_workload.users[0].clone() };
+    scaled_down.0.insert(primary, stopped);
+    assert!(judge(&scaled_down, &without_workload).is_err());
     let together = Proposal { returning: [claim("replica")].into(), ..proposal };
     assert!(judge(&tenant, &together).unwrap().saves.is_empty());
 }

@@ -123,7 +123,10 @@ impl Outlook<'_> {
         proposal.missing.iter().map(move |claim| {
             let absent = proposal.users.iter().filter(|it| !after.0.contains_key(&it.key));
             let own = Vec::from_iter(
-                after.all(Role::Workload).chain(absent).filter(|it| it.runs_on(claim)),
+                after
+                    .all(Role::Workload)
+                    .chain(absent)
+                    .filter(|it| it.runs_on(claim) || it.replicas == 0 && it.has_claim(claim)),
             );
             let is_fellow = |it: &&Outline| {
                 it.has_ready_pod
