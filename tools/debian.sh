@@ -8,7 +8,7 @@ DEBIAN_KEYS=signed-by=/usr/share/keyrings/debian-archive-keyring.gpg
 downloads=$(mktemp -d)
 trap 'rm -r "$downloads"' EXIT
 
-# Prints the URL of a Debian mirror. A machine with any release of Debian has one in its own sources.
+# Prints the URL of a Debian mirror. Most machines with Debian have one in their own sources.
 debian_mirror() {
     if [[ -n ${DEBIAN_MIRROR:-} ]]; then
         echo "$DEBIAN_MIRROR"
@@ -22,10 +22,8 @@ debian_mirror() {
 use_debian() {
     local trust=$1 state=$downloads/apt mirror
     mirror=$(debian_mirror) || true
-    if [[ ! $mirror =~ ^[a-z]+:[^[:space:]]+$ ]]; then
-        echo "cannot download Debian 12's packages; set DEBIAN_MIRROR to the URL of a mirror, which ends in /debian" >&2
-        return 1
-    fi
+    # Other users than the caller run these files in a container.
+    umask 022
 
     mkdir -p "$state/lists/partial" "$state/none"
     touch "$state/status"
@@ -43,5 +41,8 @@ APT::Sandbox::User "root";
 Acquire::Languages "none";
 END
     export APT_CONFIG=$state/apt.conf
-    apt-get update -qq --error-on=any
+    if ! apt-get update -qq --error-on=any; then
+        echo "cannot read Debian 12's packages at '$mirror'; set DEBIAN_MIRROR to the URL of a mirror, which ends in /debian" >&2
+        return 1
+    fi
 }

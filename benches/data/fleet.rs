@@ -41,6 +41,8 @@ impl Fleet {
         }
         args.cpu.as_ref().map(fs::create_dir_all).transpose()?;
 
+        // The node takes the pinned Kubernetes once that is built.
+        reprieve::sandbox::binaries::locate(reprieve::sandbox::Progress::Visible)?;
         let mut node = RealNode::default();
         node.operator = Some(previous.unwrap_or(&args.operator).clone());
         let sandbox =

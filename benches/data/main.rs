@@ -55,7 +55,7 @@ struct Args {
     /// Measure only the fleet's backups.
     #[arg(long)]
     no_restore: bool,
-    /// Print the CPU seconds of each program in a fleet, and save the samples of `perf` in this directory.
+    /// Print the CPU seconds of each program in a fleet, and save the samples of `perf` in this directory. Needs sudo.
     #[arg(long, value_name = "DIRECTORY")]
     cpu: Option<PathBuf>,
     /// Draw the fleet's times beside Velero's in this SVG file.

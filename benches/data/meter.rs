@@ -21,10 +21,10 @@ const GROUPS: [(&str, &[&str]); 13] = [
     ("restic", &["restic"]),
     ("Velero", &["velero", "aws"]),
     ("S3 server", &["versitygw"]),
-    ("control plane", &["kube-", "etcd", "kwok", "csi-", "snapshot-"]),
+    ("control plane", &["kube-", "etcd", "kwok", "csi-", "snapshot-", "local-path"]),
     ("test driver", &["csi", "cp"]),
     ("Pod starts", &["kubelet", "containerd", "runc", "crun", "pause", "mount", "umount"]),
-    ("Pod starts", &["bridge", "loopback", "host-local", "ptp", "portmap"]),
+    ("Pod starts", &["policies", "nft", "loopback", "host-local", "ptp", "portmap"]),
     ("kernel threads", &["kworker", "ksoftirqd", "jbd2", "rcu_", "kswapd", "kcompactd"]),
     ("benchmark", &["data-", "perf"]),
 ];

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use super::binaries::{self, Program};
 use super::certs::Authority;
 use super::cluster::{Options, Sandbox};
-use super::components::AUTHORITY;
-use super::components::egress;
 use super::components::operator::Operator;
+use super::components::{AUTHORITY, egress};
 use super::kubeconfig::{self, Endpoint};
 use super::layout::Layout;
+use super::node::options::RealNode;
 use super::process::watchdog::{self, Watchdog};
 use super::process::{self, Process};
 use super::state::{Entry, State};
@@ -210,5 +210,10 @@ pub(super) fn remove(dir: &Path) -> Result<()> {
     if let Ok(Some(state)) = State::read(dir) {
         halt(dir, &state)?;
     }
-    watchdog::clean_up(dir)
+    let has_volumes = dir.join("storage").exists();
+    // The files of containers need the node's IDs, which a reboot can have taken away.
+    watchdog::clean_up(dir).map_err(|error| match RealNode::default().unavailable() {
+        Some(reason) if has_volumes => error.context(reason),
+        _ => error,
+    })
 }

@@ -67,7 +67,7 @@ fn build(dir: &str, pins: &[&str], package: &str, tags: &str) -> Result<PathBuf,
             .arg(package)
             .current_dir(module)
             .env("GOGC", "400")
-            .env("GOFLAGS", "-mod=readonly")
+            .env("GOFLAGS", "-mod=readonly -buildvcs=false")
             .env("GOWORK", "off");
         run(go)
     })

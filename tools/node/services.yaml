@@ -12,7 +12,11 @@
 - name: snapshot-controller
   command: [snapshot-controller, --kubeconfig, /run/node/sandbox/kubeconfigs/csi.kubeconfig,
             --feature-gates, CSIVolumeGroupSnapshot=false, --retry-interval-max, 5s]
+# This program exits unless the API server answers at its start.
 - name: local-path
-  command: [local-path-provisioner, start, --kubeconfig, /run/node/sandbox/kubeconfigs/csi.kubeconfig,
-            --service-account-name, default]
+  command:
+    - sh
+    - -c
+    - until local-path-provisioner start --kubeconfig /run/node/sandbox/kubeconfigs/csi.kubeconfig
+      --service-account-name default; do sleep 2; done
 - {name: coredns, command: [coredns, -conf, /run/config/Corefile]}

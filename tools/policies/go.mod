@@ -3,6 +3,8 @@ module reprieve.dev/tools/policies
 
 go 1.27.0
 
+tool reprieve.dev/tools/policies
+
 require (
 	github.com/cloudnativelabs/kube-router/v2 v2.12.1
 	k8s.io/client-go v0.37.2

@@ -190,6 +190,8 @@ pub(super) fn for_real_node() -> Vec<OsString> {
     vec![
         flag("advertise-address", node::ADDRESS),
         flag("endpoint-reconciler-type", "lease"),
+        // Such a Pod gets a writable /proc/sys, and its root may be the machine's.
+        flag("allow-privileged", "false"),
         flag("service-cluster-ip-range", node::SERVICES),
     ]
 }

@@ -35,6 +35,7 @@ use anyhow::{Context as _, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::fleet::{Snapshot, Tenant};
+use self::real_cluster::Cluster;
 use self::show::{FailedCheck, Narrator, seconds};
 use self::stage::{Scenario, Users};
 use super::cli::{command, program, sandbox_dir};
@@ -70,7 +71,8 @@ pub struct Args {
     /// Write the progress of the --worst-day restore to this file, as Markdown.
     #[arg(long, value_name = "FILE", requires = "worst_day")]
     record: Option<PathBuf>,
-    /// Keep the cluster running afterwards as the sandbox `demo`, so that you can explore it.
+    /// Keep the cluster running afterwards as the sandbox `demo`, so that you can explore it. This leaves
+    /// out the real files.
     #[arg(long)]
     keep: bool,
     /// Run PostgreSQL tenants on a real node, destroy their cluster and disks, and recover them from
@@ -140,10 +142,15 @@ async fn run(args: &Args) -> Result<Option<bool>> {
     match result {
         Ok(summary) => {
             let kept = end(sandbox, operator, args.keep)?;
-            let wants_files = !args.worst_day && !args.quick;
-            let left_out = wants_files.then(why_no_files).flatten();
-            if wants_files && left_out.is_none() && !play_files(&mut show).await? {
-                return Ok(Some(false));
+            let mut left_out = None;
+            if !args.worst_day && !args.quick && !args.keep {
+                match start_real_cluster().await {
+                    Ok(cluster) => match files::recover(&mut show, &cluster, 8).await {
+                        Ok(()) => cluster.stop()?,
+                        Err(error) => return cluster.report(&show, error).map(Some),
+                    },
+                    Err(reason) => left_out = Some(reason),
+                }
             }
 
             show.summary(&format!(
@@ -176,29 +183,24 @@ async fn run(args: &Args) -> Result<Option<bool>> {
     }
 }
 
-/// Returns the demo's last line, unless the act with real files can start at once.
-fn why_no_files() -> Option<String> {
+/// The error is the demo's last line, which says why it has no real files.
+async fn start_real_cluster() -> Result<Cluster, String> {
+    let left_out = |reason: String| {
+        format!("This demo has left out the recovery of real files, because {reason}")
+    };
     let node = RealNode::default();
     if let Some(reason) = node.unavailable() {
-        return Some(format!(
-            "This demo has left out the recovery of real files, because {reason}"
+        return Err(left_out(reason));
+    }
+    if !parts::are_ready(&node.checkout) {
+        return Err(format!(
+            "Its disks were simulated. To see real files come back, after about 10 minutes of preparation: {} demo --with-data",
+            program()
         ));
     }
 
-    let offer = format!(
-        "Its disks were simulated. To see real files come back, after about 10 minutes of preparation: {} demo --with-data",
-        program()
-    );
-    (!parts::are_ready(&node.checkout)).then_some(offer)
-}
-
-/// Returns whether all checks passed.
-async fn play_files(show: &mut Narrator) -> Result<bool> {
-    let cluster = real_cluster::Cluster::start(None).await?;
-    match files::recover(show, &cluster, 8).await {
-        Ok(()) => cluster.stop().map(|()| true),
-        Err(error) => cluster.report(show, error),
-    }
+    let started = Cluster::start(None).await;
+    started.map_err(|error| left_out(format!("the real node has not started: {error:#}")))
 }
 
 /// Installs Reprieve and starts the operator.

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::files;
 use super::real_cluster::{Cluster, retry};
 use super::show::{Narrator, number, seconds};
+use crate::sandbox::process::watchdog::{self, Watchdog};
 use crate::sandbox::{RealNode, ids};
 
 /// Each tenant, and the number of rows that it starts with.
@@ -27,18 +28,18 @@ pub(super) async fn run(show: &mut Narrator) -> Result<bool> {
     }
     show.title("Data recovery demo: PostgreSQL tenants on a real Kubernetes node");
     let storage = Storage::create()?;
-    let old = Cluster::start(Some(&storage.0)).await?;
+    let old = Cluster::start(Some(&storage.path)).await?;
     let before = match back_up(show, &old).await {
         Ok(rows) => rows,
         Err(error) => return old.report(show, error),
     };
     show.step(3, "Destroy the cluster, its volumes and its snapshots");
     old.stop()?;
-    let disks = storage.0.join("disks");
+    let disks = storage.path.join("disks");
     let volumes = fs::read_dir(disks.join("volumes"))?.count();
     ids::remove_dir(&disks).context("cannot delete the disks")?;
     show.remark(&format!("{volumes} volumes were deleted. Only the bucket and the keys remain."));
-    let new = Cluster::start(Some(&storage.0)).await?;
+    let new = Cluster::start(Some(&storage.path)).await?;
     let took = match restore(show, &new, &before).await {
         Ok(took) => took,
         Err(error) => return new.report(show, error),
@@ -106,20 +107,19 @@ async fn restore(show: &mut Narrator, cluster: &Cluster, before: &[Rows]) -> Res
 }
 
 /// The directory with the disks, the bucket and the keys. It outlives the first cluster.
-struct Storage(PathBuf);
+struct Storage {
+    path: PathBuf,
+    _removes_it: Watchdog,
+}
 
 impl Storage {
     fn create() -> Result<Self> {
         let path =
             std::env::temp_dir().join(format!("reprieve-demo-storage-{}", std::process::id()));
         fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(Self(path))
-    }
-}
-
-impl Drop for Storage {
-    fn drop(&mut self) {
-        let _ = ids::remove_dir(&self.0);
+        watchdog::mark(&path)?;
+        let program = std::env::current_exe().context("cannot find the path of this binary")?;
+        Ok(Self { _removes_it: Watchdog::start(&program, &path)?, path })
     }
 }
 

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use rustix::fs::Mode;
 use rustix::process::{Signal, WaitOptions, wait};
 use serde::Deserialize;
 use tokio::net::{TcpListener, UnixStream};
@@ -37,6 +38,8 @@ pub fn first(inputs: &Inputs) -> Result<()> {
         let _ = std::io::stdin().read(&mut [0]);
         std::process::exit(0);
     });
+    // With a stricter mask of the caller, only root could run anything in a container.
+    rustix::process::umask(Mode::WGRP | Mode::WOTH);
     let share = |name, source, writable| Shared { name, source, writable };
     let reprieve = std::env::current_exe()?;
     let shared = [

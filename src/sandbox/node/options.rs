@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use super::support;
-
 /// The name of the node's process, and of its log.
 pub const PROCESS: &str = "node";
 /// The first node's address. Pods reach the API server, DNS and S3 there.
@@ -124,10 +122,5 @@ impl RealNode {
     /// Gives the node the image `NAME:sandbox` with the files of this directory. It runs as the user 999.
     pub fn add_root_image(&mut self, name: &str, root: PathBuf) {
         self.roots.push((name.to_owned(), root));
-    }
-
-    /// Returns the reason why this machine cannot run a real node, in one line.
-    pub fn unavailable(&self) -> Option<String> {
-        support::missing(&self.checkout)
     }
 }

@@ -25,7 +25,7 @@ use crate::sandbox::progress::Progress;
 
 /// The Go modules below `tools/`, and the packages to build from each.
 const GO_MODULES: [(&str, &[&str]); 3] =
-    [("csi", &[".", "tool"]), ("policies", &["."]), ("s3", &["tool"])];
+    [("csi", &[".", "tool"]), ("policies", &["tool"]), ("s3", &["tool"])];
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 /// Written last. The directory cannot be renamed instead, because conda packages contain its path.
 const COMPLETE: &str = "complete";
@@ -69,7 +69,8 @@ pub fn locate(checkout: &Path) -> Result<PathBuf> {
         let mut go = Command::new("go");
         go.arg("build").args(COMPILE_FLAGS).args(["-ldflags", "-s -w", "-o"]).arg(dir.join("bin/"));
         go.args(packages).current_dir(tools.join(module));
-        go.env("GOFLAGS", "-mod=readonly").env("GOWORK", "off").env("GOGC", "400");
+        // Git refuses a checkout that belongs to another user.
+        go.env("GOFLAGS", "-mod=readonly -buildvcs=false").env("GOWORK", "off").env("GOGC", "400");
         with_retries(|| output(&mut go).map(drop))?;
     }
     image::busybox(&dir)?;

@@ -2,9 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use super::ids::{self, Caller};
+use super::options::RealNode;
+use super::parts;
 use crate::sandbox::binaries::installed::in_path;
+use crate::sandbox::process::output;
 
 /// The commands that the node needs, and where each comes from.
 const COMMANDS: [(&str, &str); 7] = [
@@ -37,8 +41,15 @@ const RESTRICTIONS: [Restriction; 3] = [
 /// The first ID that `useradd` gives out in `/etc/subuid`.
 const FIRST_FREE_ID: u32 = 100_000;
 
+impl RealNode {
+    /// Returns the reason why this machine cannot run a real node, in one line.
+    pub fn unavailable(&self) -> Option<String> {
+        missing(&self.checkout)
+    }
+}
+
 /// Returns the first prerequisite that is missing.
-pub fn missing(checkout: &Path) -> Option<String> {
+fn missing(checkout: &Path) -> Option<String> {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
 
     let need = if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
@@ -47,7 +58,8 @@ pub fn missing(checkout: &Path) -> Option<String> {
         format!("a checkout of Reprieve, but {} has no tools/node", checkout.display())
     } else {
         missing_setup(&Caller::read(), read, |name| in_path(name).next().is_some())
-            .or_else(missing_namespaces)?
+            .or_else(missing_namespaces)
+            .or_else(|| missing_mirror(checkout))?
     };
     Some(format!("the real node needs {need}"))
 }
@@ -103,6 +115,20 @@ fn missing_namespaces() -> Option<String> {
 
     let error = format!("{:#}", ids::run(&mut probe).err()?).replace('\n', " ");
     Some(format!("Linux namespaces, which this machine or container refuses: {error}"))
+}
+
+fn missing_mirror(checkout: &Path) -> Option<String> {
+    if parts::are_ready(checkout) {
+        return None;
+    }
+
+    let mut find = Command::new("bash");
+    find.args(["-c", "source tools/debian.sh && debian_mirror"]).current_dir(checkout);
+    let is_found = output(&mut find).is_ok_and(|mirror| !mirror.trim().is_empty());
+    (!is_found).then(|| {
+        "Debian 12's packages; set DEBIAN_MIRROR to the URL of a mirror, which ends in /debian"
+            .to_owned()
+    })
 }
 
 #[cfg(test)]

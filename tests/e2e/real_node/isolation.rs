@@ -112,6 +112,9 @@ async fn owner() {
     let mut node = RealNode::default();
     node.count = 2;
     let stage = super::stage::Stage::start_on(node, &[]).await.expect("a real node");
+    let privileged =
+        stage.admin.kubectl("run sysctl --image=busybox:sandbox --privileged --dry-run=server");
+    assert!(!privileged.ok, "a privileged Pod could write to the machine's sysctls");
     fs::write(report, stage.sandbox.dir().as_os_str().as_encoded_bytes())
         .expect("report the directory");
     // The parent holds the other end, so this also ends if the parent does.
