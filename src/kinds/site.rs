@@ -18,7 +18,7 @@ use super::restore::drill::DrillOutcome;
 use super::restore::health::{HealthState, TenantHealth};
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
 use super::saved::{SavedFiles, SavedObjects};
-use super::serving::Serving;
+use super::serving::{Reach, Serving};
 use super::snapshots::SiteData;
 use super::time::Time;
 use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
@@ -288,6 +288,14 @@ impl Site {
     /// Returns the operator's last verdict.
     pub fn serving(&self) -> Option<&Serving> {
         self.status.as_ref()?.serving.as_ref()
+    }
+
+    /// Returns how requests have reached the tenant. Starting empty accepts the loss of all that.
+    pub fn known_reach(&self) -> Option<Reach> {
+        let last = self.serving()?;
+        let is_accepted =
+            last.state == HealthState::Down && self.history().own_since() >= Some(last.since);
+        if is_accepted { None } else { last.reach }
     }
 
     pub fn is_flagged(&self) -> bool {

@@ -47,7 +47,7 @@ pub fn record(facts: &Facts<'_>, state: HealthState, since: Time, cause: String)
     }
     outages.drain(..outages.len().saturating_sub(MAX_OUTAGES));
 
-    let had = last.and_then(|it| it.reach).max(survey.had);
+    let had = facts.site.known_reach().max(survey.had);
     // An approved request may take a part of the tenant away.
     let is_held = state == HealthState::Held || survey.has_held_workload;
     let reach = if facts.site.spec.asleep || is_held {

@@ -65,7 +65,7 @@ pub async fn survey(ctx: &Context, sites: &[&Site]) -> Result<BTreeMap<String, S
             Some(all) => all.get(&name),
             None => site.serving().and_then(|it| it.alert.as_ref()),
         };
-        let had = site.serving().and_then(|it| it.reach);
+        let had = site.known_reach();
         let had = if has_all_routes { had } else { had.min(Some(Reach::Service)) };
         (name, recall(site, seen, had, alert, now))
     };

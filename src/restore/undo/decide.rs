@@ -22,6 +22,8 @@ pub struct Facts<'a> {
     pub until: Option<Time>,
     /// The hashes of the selected events. Any other deletion is treated like one after `until`.
     pub events: Option<&'a HashSet<u64>>,
+    /// Whether every change since `since` goes back.
+    pub undoes_all_changes: bool,
     /// Those of each origin are in the order of time.
     pub versions: &'a [Version],
     /// The deletions between the backups and `since`.
@@ -120,7 +122,10 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
         });
         let mut own = facts.each_once(all.iter().copied().filter(|it| !is_late(it)));
         own.sort_by_key(|it| (it.seen, it.instance.created, it.revision));
-        let superseded = meant::superseded(&own, facts.versions);
+        // A replaced workload must fit its Service and its settings, which go back to the start of the period.
+        let follows_changes = facts.undoes_all_changes && !meant::has_own_history(key);
+        let superseded =
+            if follows_changes { HashSet::new() } else { meant::superseded(&own, facts.versions) };
         if let Some(last) = own.iter().rfind(|it| superseded.contains(&*it.instance.uid)) {
             selected.superseded.insert(key, last);
             all.retain(|it| {
@@ -324,6 +329,7 @@ mod tests {
             requested: &requested,
             needed: Default::default(),
             events: None,
+            undoes_all_changes: false,
             since: at(100),
             until: Some(at(200)),
             members: &[],

@@ -4,11 +4,17 @@ use std::collections::HashSet;
 
 use crate::cluster::objects::disks::members::without_ordinal;
 use crate::cluster::objects::hold_record::can_be_marked;
+use crate::cluster::objects::key::ObjectKey;
 use crate::journal::facts::{Origin, SCRIPT_SECONDS, Version};
 use crate::journal::timeline::event::REPLACEMENT_SECONDS;
 
 /// A new member that has run this long beside an old one may have copied its data.
 const COPY_SECONDS: i64 = 60;
+
+/// Whether an earlier version can have outdated data, or a leaked key.
+pub fn has_own_history(key: &ObjectKey) -> bool {
+    key.is_pvc() || key.is("", "Secret") || can_be_marked(&key.group)
+}
 
 /// `own` are the selected deletions of one name, oldest first and one for each object. `all` has those of every name.
 /// Returns the objects that a later one has superseded.

@@ -98,6 +98,7 @@ mod tests {
         let facts = Facts {
             needed: Default::default(),
             events: None,
+            undoes_all_changes: false,
             since: at(0),
             until: None,
             versions: &deleted(journal),

@@ -486,6 +486,7 @@ impl<'a> SiteUndo<'a> {
         let Observed { live, apps, members, retired, gone_owners } = observed;
         Facts {
             events: self.undo.source.events.as_ref(),
+            undoes_all_changes: self.undo.source.changes && !self.undo.source.has_entries(),
             retired,
             since: self.since,
             until: self.undo.source.until_time,

@@ -13,6 +13,7 @@ fn restored(journal: &[Value], live: &[Value]) -> String {
     let facts = Facts {
         needed: Default::default(),
         events: None,
+        undoes_all_changes: false,
         since: at(0),
         until: None,
         versions: &deleted(journal),
