@@ -300,7 +300,7 @@ async fn restore_from_the_store(new: &Sandbox, admin: &User, operator: &mut Oper
     // The purged Site is not restored, and a notice explains how to restore it.
     let left_out = with_reason(&live, "notices", "PurgedOnPurpose");
     assert_eq!(left_out.len(), 1, "{live}");
-    for fact in ["gone", "site-3", "leaving", "\"sites\""] {
+    for fact in ["gone", "site-3", "leaving", "source.sites.ids"] {
         assert!(left_out[0]["message"].as_str().unwrap_or_default().contains(fact), "{left_out:?}");
     }
     admin.kubectl("get site gone").expect_error(&["(NotFound)"]);

@@ -81,6 +81,10 @@ impl Planned {
         let rows = rows(plan);
         let mut writes = self.log.read().expect("the audit log");
         writes.retain(|it| it.is_write() && !it.dry_run);
+        // Only a mover shows that a copy is damaged, or that a static volume is not empty.
+        let has_mover = writes.iter().any(|it| {
+            it.verb == "create" && it.resource == "jobs" && it.namespace == "reprieve-data"
+        });
         // A hook can fail, and the PVCs that it has filled get an annotation.
         let has_hook = elements(&plan["undo"]["groups"]).iter().any(|it| it["outcome"] == "Run");
         writes.retain(|it| {
@@ -138,7 +142,7 @@ impl Planned {
         let has_retained = elements(&plan["volumes"]).iter().any(|it| it["source"] == "Volume");
         let is_unforeseeable = |it: &Value| {
             UNFORESEEABLE.contains(&text(&it["reason"]))
-                || has_retained && it["reason"] == "DiskMissing"
+                || it["reason"] == "DiskMissing" && (has_retained || has_mover)
         };
         let end_alike = match self.has_passed {
             // A rollback that cannot start its workloads reverts itself.
