@@ -15,12 +15,11 @@ use super::job::{Direction, LiveMover, MoverSettings, Transfer};
 use super::metrics::DataMetrics;
 use super::mount_results::MountResults;
 use super::queue::{Limit, MIN_MOVERS, Need, Queue, Request};
-use super::refusal;
 use super::report::{Cause, Failure, Report, hex};
 use super::roster::{Entry, Roster};
 use super::supply::describe_taken;
 use super::ticket::{Access, KEY_BYTES, TicketKey};
-use super::volumes;
+use super::{refusal, volumes};
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::disks::snapshot_lists::select;
 use crate::cluster::objects::disks::volume::Volume;
@@ -377,8 +376,7 @@ impl Movers {
         let key = match self.store.data_key(repository).await {
             Ok(Some(key)) => key,
             Ok(None) => {
-                let location = repository.key_location();
-                return unreadable(format!("its key {location} is missing from the backup store"));
+                return unreadable(repository.describe_missing_key());
             }
             Err(error) if error.is_transient() => {
                 return Err(Error::other("read a data key", error));

@@ -139,6 +139,7 @@ impl Cluster {
         let none = &Default::default();
         let volumes = &Default::default();
         let deletions = decide::Facts {
+            undoes_all_changes: request.changes && !request.has_entries(),
             since,
             until: request.until_time,
             events: request.events.as_ref(),

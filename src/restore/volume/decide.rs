@@ -677,6 +677,9 @@ fn stored(facts: &Facts) -> Vec<Candidate> {
     if !cluster.has_movers {
         return vec![candidate(Source::Store(None), refuse(crate::data::dumps::NOT_INSTALLED))];
     }
+    if let Some(why) = &facts.missing_key {
+        return vec![candidate(Source::Store(None), refuse(why))];
+    }
     let new = match (&cluster.supply, cluster.class.as_deref(), &cluster.storage_class) {
         (supply, ..) if *supply == Supply::Spare || facts.is_filling => data.clone(),
         (Supply::Shared(why), ..) => refuse(&wording::other_class(facts, why)),

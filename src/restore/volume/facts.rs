@@ -28,6 +28,8 @@ pub struct Facts {
     /// The backup's PersistentVolume, if it is missing and the backup has recorded it.
     pub recorded: Option<Recorded>,
     pub answer: Answer,
+    /// Says which key the copy lacks.
+    pub missing_key: Option<String>,
     /// Whether a check has found damage in the generation of the copy.
     pub is_damaged: bool,
     /// Whether a mover has begun to fill a volume for the PVC.
@@ -52,6 +54,7 @@ impl Facts {
             cluster: Cluster::default(),
             recorded: None,
             answer: Answer::NotAsked,
+            missing_key: None,
             is_damaged: false,
             is_filling: false,
             other_backup: None,

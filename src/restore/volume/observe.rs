@@ -125,6 +125,11 @@ impl Provider<'_> {
                 readable(self.store.has_mark(&repository, Mark::Damaged).await)? == Ok(true);
             facts.is_filling = self.fills.contains(&facts.wanted.target)
                 || volumes::has_begun(self.ctx, &self.transfer(&facts.wanted.target, copy)).await?;
+            if !facts.is_filling
+                && matches!(readable(self.store.data_key(&repository).await)?, Ok(None))
+            {
+                facts.missing_key = Some(repository.describe_missing_key());
+            }
         }
         if matches!(choose(&facts), Err(Stop::Failed(..))) {
             facts.other_backup = self.other_backup(&facts).await?;

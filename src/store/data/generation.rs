@@ -43,6 +43,10 @@ impl Repository {
         self.beside_key(KEY_SUFFIX)
     }
 
+    pub fn describe_missing_key(&self) -> String {
+        format!("its key {} is missing from the backup store", self.key_location())
+    }
+
     fn beside_key(&self, suffix: &str) -> String {
         format!("{DATA_KEYS}/{self}.{suffix}")
     }
