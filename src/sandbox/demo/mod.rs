@@ -17,6 +17,7 @@ mod board;
 mod ending;
 mod files;
 mod fleet;
+mod logs;
 mod real_cluster;
 mod rollout;
 mod script;
@@ -26,7 +27,6 @@ mod with_data;
 mod worst_day;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -35,6 +35,7 @@ use anyhow::{Context as _, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::fleet::{Snapshot, Tenant};
+use self::logs::keep_logs;
 use self::real_cluster::Cluster;
 use self::show::{FailedCheck, Narrator, seconds};
 use self::stage::{Scenario, Users};
@@ -298,30 +299,6 @@ fn print_next_steps(show: &Narrator, kept: Option<&Path>) {
     show.line("  kubectl get sites,dreq,bkp,rst");
     show.line(format!("  export KUBECONFIG=$({} --user alice)", command("kubeconfig", NAME)));
     show.line(format!("To remove it: {}", command("down", NAME)));
-}
-
-/// Returns the log directory. If the sandbox will be removed, copies the logs elsewhere first.
-fn keep_logs(sandbox: &Sandbox, kept: bool) -> Result<String> {
-    let logs = sandbox.layout.logs();
-    if kept {
-        return Ok(logs.display().to_string());
-    }
-    let to = std::env::temp_dir().join(format!("reprieve-demo-logs-{}", std::process::id()));
-    copy_logs(&logs, &sandbox.audit_log(), &to)
-        .with_context(|| format!("cannot copy the logs to {}", to.display()))?;
-    Ok(to.display().to_string())
-}
-
-fn copy_logs(logs: &Path, audit: &Path, to: &Path) -> std::io::Result<()> {
-    fs::create_dir_all(to)?;
-    let files = fs::read_dir(logs)?.map(|entry| entry.map(|entry| entry.path()));
-    for file in files.chain([Ok(audit.to_owned())]) {
-        let file = file?;
-        if let Some(name) = file.file_name().filter(|_| file.is_file()) {
-            fs::copy(&file, to.join(name))?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

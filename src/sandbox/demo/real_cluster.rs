@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use serde_json::json;
 
-use super::keep_logs;
+use super::logs::keep_logs;
 use super::show::{FailedCheck, Narrator, Polled};
 use crate::kinds::names;
 use crate::sandbox::process::output;
