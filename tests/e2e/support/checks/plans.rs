@@ -81,7 +81,7 @@ impl Planned {
         let rows = rows(plan);
         let mut writes = self.log.read().expect("the audit log");
         writes.retain(|it| it.is_write() && !it.dry_run);
-        // Only a mover shows that a copy is damaged, or that a static volume is not empty.
+        // Only a mover shows that a copy is damaged, or that a volume is not empty or cannot be mounted.
         let has_mover = writes.iter().any(|it| {
             it.verb == "create" && it.resource == "jobs" && it.namespace == "reprieve-data"
         });
@@ -143,6 +143,7 @@ impl Planned {
         let is_unforeseeable = |it: &Value| {
             UNFORESEEABLE.contains(&text(&it["reason"]))
                 || it["reason"] == "DiskMissing" && (has_retained || has_mover)
+                || it["reason"] == "WouldHarmTenant" && has_mover
         };
         let end_alike = match self.has_passed {
             // A rollback that cannot start its workloads reverts itself.
