@@ -66,9 +66,9 @@ pub struct Proposal {
     pub swaps: BTreeMap<ObjectKey, Swap>,
     /// The missing PVCs that get earlier data.
     pub missing: BTreeSet<ObjectKey>,
-    /// The workloads that had them. One that stays missing can come back at any time, and then starts on that data.
-    pub users: Vec<Outline>,
-    /// Whether they may do so beside members that have gone on.
+    /// Those of them for which an operator creates the workload.
+    pub operated: BTreeSet<ObjectKey>,
+    /// Whether they may get it beside members that have gone on.
     pub accepts_outdated: bool,
     /// The PVCs that another step of the same recovery takes back.
     pub returning: BTreeSet<ObjectKey>,

@@ -160,7 +160,7 @@ impl Harm {
                 )
             ),
             Self::OutdatedMember { .. } => {
-                "If another member has taken over, deploy this one empty, so that it copies that data. To go back anyway, after the other volumes are saved, add --accept-data-loss".to_owned()
+                "If they belong to different databases, restore this PVC together with its workload. If another member has taken over, deploy this one empty, so that it copies that data. To go back anyway, after the other volumes are saved, add --accept-data-loss".to_owned()
             }
             Self::CannotStop { pod: StuckPod { cause: Stuck::OnNode(_), .. }, .. } => {
                 "Try again when that node is ready or deleted".to_owned()

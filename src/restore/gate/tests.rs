@@ -132,11 +132,16 @@ fn a_missing_member_returns_beside_a_running_one_only_with_consent() {
     assert!(matches!(*judge(&tenant, &proposal).unwrap_err(), Harm::OutdatedMember { .. }));
     let accepted = Proposal { accepts_outdated: true, ..proposal.clone() };
     assert_eq!(judge(&tenant, &accepted).unwrap().saves, [claim("replica")].into());
-    let users = proposal.writes.values().flatten().cloned().collect();
-    let without_workload = Proposal { writes: [].into(), users, ..proposal.clone() };
+
+    let without_workload = Proposal { writes: [].into(), ..proposal.clone() };
     assert!(matches!(*judge(&tenant, &without_workload).unwrap_err(), Harm::OutdatedMember { .. }));
+    let operated = Proposal { operated: proposal.missing.clone(), ..without_workload.clone() };
+    assert!(judge(&tenant, &operated).is_ok());
+    let uploads = ["PersistentVolumeClaim/acme/uploads".parse().unwrap()].into();
+    assert!(judge(&tenant, &Proposal { missing: uploads, ..Proposal::default() }).is_ok());
+
     let mut scaled_down = tenant.clone();
-    let stopped = Outline { replicas: 0, ..without_workload.users[0].clone() };
+    let stopped = Outline { replicas: 0, ..proposal.writes[&primary].clone().unwrap() };
     scaled_down.0.insert(primary, stopped);
     assert!(judge(&scaled_down, &without_workload).is_err());
     let together = Proposal { returning: [claim("replica")].into(), ..proposal };

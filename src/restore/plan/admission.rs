@@ -25,7 +25,10 @@ impl Planner<'_> {
     ) -> Answer<Option<Permit>> {
         let mut proposal = proposal(planned, outlines, self.missing_members(planned));
         proposal.returning.extend(self.returned_claims().cloned());
-        proposal.users.clone_from(&self.observed.users);
+        let has_operator = |claim: &&ObjectKey| {
+            self.plan.index.claims.get(claim).is_some_and(|it| it.controller.is_some())
+        };
+        proposal.operated = proposal.missing.iter().filter(has_operator).cloned().collect();
         proposal.services_added = self.job.follow_up.services_added;
         proposal.accepts_outdated = self.rules.accepts_loss;
         proposal.foreign_addresses = self.foreign_addresses(planned).await?;

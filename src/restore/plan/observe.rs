@@ -108,7 +108,7 @@ impl Live<'_> {
         observed.state = Box::pin(self.state_of(site, (&missing, &others), &seen)).await?;
         let has_neighbour = |key: &ObjectKey| others.iter().any(|it| it.namespace == key.namespace);
         observed.beside_others = missing.into_iter().filter(has_neighbour).collect();
-        observed.users = Box::pin(self.archived_users(&observed.beside_others)).await?;
+
         Ok(Observed { seen, ..observed })
     }
 

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::value::Swap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::outline::Outline;
 use crate::kinds::{ClaimResult, Reason, RestoreFailure, RollbackStateObject};
 use crate::restore::gate::addresses::Holders;
 use crate::restore::gate::facts::Tenant;
@@ -38,8 +37,6 @@ pub struct Observed {
     pub swap: Swap,
     /// The missing PVCs with data, in a namespace that still has other PVCs.
     pub beside_others: BTreeSet<ObjectKey>,
-    /// The archived workloads of those PVCs, even if they are not selected.
-    pub users: Vec<Outline>,
     /// The existing objects that describe the data of missing PVCs, which get that of the backup.
     pub state: BTreeMap<ObjectKey, RollbackStateObject>,
     pub hooks: Vec<ObjectKey>,

@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::live::Live;
 use super::reads::{Answer, Reads};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::outline::Outline;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::kinds::{ClaimSource, RollbackStateObject, Site};
@@ -38,26 +37,6 @@ impl Live<'_> {
         let live = in_namespaces(self.writer.client, &kind, &namespaces, |it| ObjectKey::of(&it));
         let live = live.await?.into_iter().flatten();
         Ok(live.filter(|key| seen.get(key).is_none_or(|it| !it.is_ours)).collect())
-    }
-
-    pub(super) async fn archived_users(
-        &self,
-        claims: &BTreeSet<ObjectKey>,
-    ) -> Answer<Vec<Outline>> {
-        let users =
-            BTreeSet::from_iter(claims.iter().flat_map(|it| self.plan.index.workloads_of(it)));
-        let mut outlines = vec![];
-        if users.is_empty() {
-            return Ok(outlines);
-        }
-
-        let mut entries = self.entries().await?;
-        while let Some(entry) = entries.next().await? {
-            if users.contains(&entry.key) {
-                outlines.extend(Outline::of(&entry.key, &entry.object()));
-            }
-        }
-        Ok(outlines)
     }
 
     /// Returns the objects whose workloads get the backup's data on all their PVCs.

@@ -9,6 +9,10 @@ use crate::restore::gate::harm::Harm;
 /// A new member that has run this long beside an old one may have copied its data.
 const REBUILD_SECONDS: i64 = 60;
 
+fn has_ordinal(claim: &str) -> bool {
+    claim.rsplit_once('-').is_some_and(|(_, end)| end.parse::<u32>().is_ok())
+}
+
 /// Returns whether Kubernetes may delete a PVC of this StatefulSet, and whether it must.
 fn fate(tenant: &Tenant, key: &ObjectKey, claim: &ObjectKey) -> [bool; 2] {
     let Some(set) = tenant.0.get(key).filter(|it| it.set.iter().any(|set| set.deletes_claims))
@@ -121,17 +125,20 @@ impl Outlook<'_> {
     pub(super) fn running_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
         let Self { before, after, proposal } = self;
         proposal.missing.iter().map(move |claim| {
-            let absent = proposal.users.iter().filter(|it| !after.0.contains_key(&it.key));
-            let own = Vec::from_iter(
-                after
-                    .all(Role::Workload)
-                    .chain(absent)
-                    .filter(|it| it.runs_on(claim) || it.replicas == 0 && it.has_claim(claim)),
-            );
+            let users = after.all(Role::Workload).filter(|it| it.has_claim(claim));
+            let own =
+                Vec::from_iter(users.clone().filter(|it| it.runs_on(claim) || it.replicas == 0));
+            // Its StatefulSet can come back at any time, and nothing says to which database that belongs.
+            let is_stray = users.count() == 0
+                && has_ordinal(&claim.name)
+                && !proposal.operated.contains(claim);
+
             let is_fellow = |it: &&Outline| {
+                let may_be_member =
+                    is_stray && it.set.is_some() && it.key.namespace == claim.namespace;
                 it.has_ready_pod
                     && !it.has_claim(claim)
-                    && own.iter().any(|own| are_members(own, it))
+                    && (may_be_member || own.iter().any(|own| are_members(own, it)))
             };
             let fellows = Vec::from_iter(before.all(Role::Workload).filter(is_fellow));
 
