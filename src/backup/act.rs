@@ -67,7 +67,7 @@ pub async fn publish(
     store: &Store,
     draft: Draft,
     mut snapshots: Vec<CataloguedSnapshot>,
-    bases: Vec<CataloguedSnapshot>,
+
     data: Vec<CataloguedData>,
     failed: Vec<String>,
 ) -> Result<BackupResult, Outcome> {
@@ -131,7 +131,7 @@ pub async fn publish(
             store: store.url_digest(),
             volumes,
             snapshots,
-            bases,
+            bases: vec![],
         }));
     }
     if entry.own_snapshots().next().is_some() {

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::erasure;
 use super::expiry::{self, Swept, sweep, sweep_ordered};
+use super::{disks, erasure};
 use crate::cluster::{Context, Loop, Result, Shutdown, repeat};
 use crate::recycle_bin::release::sweep::release_unneeded;
 use crate::snapshots::cleanup;
@@ -45,7 +45,7 @@ impl Loop for Sweeps {
             run_with(ctx, store, sweep_ordered(ctx, store)).await?;
         } else if is_due || ctx.failures().count(Self::NAME) > 0 {
             *due = started + PERIOD;
-            run_with(ctx, store, sweep(ctx, store)).await?;
+            run_with(ctx, store, sweep_all(ctx, store)).await?;
             ctx.failures().retain(Self::NAME, |_, attempt| attempt >= started);
         }
         Ok(due.saturating_duration_since(Instant::now()))
@@ -61,9 +61,16 @@ impl Loop for Sweeps {
 
 /// Expires backups, then checks the retained volumes. Failures are only logged.
 pub async fn run_once(ctx: &Context, store: &Store) {
-    if let Err(error) = run_with(ctx, store, sweep(ctx, store)).await {
+    if let Err(error) = run_with(ctx, store, sweep_all(ctx, store)).await {
         tracing::warn!("{error}");
     }
+}
+
+/// The disk ledger comes first, so that the expiry deletes the snapshots that it has taken over.
+async fn sweep_all(ctx: &Context, store: &Store) -> Result<Swept> {
+    let settled = disks::sweep(ctx, store).await;
+    let swept = sweep(ctx, store).await;
+    settled.and(swept)
 }
 
 /// Runs every step, and returns the first error.

@@ -15,6 +15,7 @@ mod contents;
 mod data;
 mod decide;
 mod decision;
+pub mod disks;
 mod draft;
 mod erasure;
 pub mod expiry;

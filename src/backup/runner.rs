@@ -254,7 +254,7 @@ impl Runner {
         let archive = if run.draft.is_some() { Archive::Written } else { Archive::Due(run.since) };
         let Taken { ready, finished } = match run.ready.clone() {
             ready @ Some(_) => Taken { ready, finished: vec![] },
-            None => match snapshots::take(ctx, facts, archive).await? {
+            None => match snapshots::take(ctx, store, facts, archive).await? {
                 Ok(taken) => taken,
                 Err(decision) => return Ok(*decision),
             },
@@ -316,7 +316,7 @@ impl Runner {
         stored: Vec<CataloguedData>,
     ) -> Result<Decision> {
         let Self { ctx, store, .. } = self;
-        let bases = snapshots::base_for(facts).map(|_| ready.clone()).unwrap_or_default();
+
         ready.retain(|_| !snapshots::decide::are_temporary(facts));
         let failure = |facts: &Facts| {
             snapshots::decide::failure(facts, ctx.now())
@@ -334,8 +334,7 @@ impl Runner {
         let draft =
             std::mem::replace(run, Run::new(ctx.now())).draft.expect("the archive is written");
         let claims = draft.claims().to_vec();
-        let published =
-            act::publish(ctx, store, *draft, ready, bases, stored, decide::failed_data(facts));
+        let published = act::publish(ctx, store, *draft, ready, stored, decide::failed_data(facts));
         match self.with_progress(facts, published).await {
             Ok(result) => {
                 let mut decision = match failure(facts) {

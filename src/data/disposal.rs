@@ -15,7 +15,7 @@ use super::volumes::{
 };
 use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::objects::hold_record::{RETAIN, apply_patch};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, Error, EventRecord, Result, delete_if_unchanged};
@@ -159,6 +159,27 @@ pub(super) async fn discard_if_late(ctx: &Context, volume: &Value) -> Result<()>
         discard_or_keep(ctx, volume, &found, &[]).await?;
     }
     Ok(())
+}
+
+/// Returns the recorded volume of a mover or a drill with the reclaim policy `Delete`, if that is permitted.
+pub async fn discarded(ctx: &Context, recorded: &Value, is_fill: bool) -> Result<Option<Value>> {
+    let claim = &recorded["spec"]["claimRef"];
+    let found = if recorded["metadata"]["annotations"][FOR_DRILL].is_string() {
+        of_filled(ctx, recorded).await?
+    } else {
+        let namespace = claim["namespace"].as_str().unwrap_or_default();
+        let unique_name = if namespace == DATA_NAMESPACE { PREFIX } else { namespace }.to_owned();
+        let known = Provenance { unique_name, is_fill, ..Provenance::default() };
+        provenance(ctx, recorded, &claim["uid"], known).await?
+    };
+
+    let action = Action::Discard { volume: recorded, provenance: &found, own: &[] };
+    let Ok(token) = permit(action) else { return Ok(None) };
+    let mut volume = recorded.clone();
+    if let Some((edit, _)) = token.into_edit() {
+        apply_patch(&mut volume, &edit.patch);
+    }
+    Ok(Some(volume))
 }
 
 /// Gives up an unbound volume that was provisioned for the scratch Site of a check. If its storage

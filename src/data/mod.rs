@@ -13,6 +13,7 @@ pub mod generations;
 mod give_back;
 pub mod handover;
 mod job;
+mod ledger;
 pub mod metrics;
 mod mount_results;
 pub mod mover;

@@ -19,7 +19,7 @@ use super::report::{Cause, Failure, Report, hex};
 use super::roster::{Entry, Roster};
 use super::supply::describe_taken;
 use super::ticket::{Access, KEY_BYTES, TicketKey};
-use super::{refusal, volumes};
+use super::{ledger, refusal, volumes};
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::disks::snapshot_lists::select;
 use crate::cluster::objects::disks::volume::Volume;
@@ -227,6 +227,9 @@ impl Movers {
                 describe_taken(&Volume::of(&live).name)
             );
             return Ok(Some(Err(Failure::new(Cause::Occupied, why))));
+        }
+        if volumes::is_new_for(&live, &claim) && !volumes::is_alias(&live) {
+            ledger::record(&self.ctx, &self.store, transfer, &live).await?;
         }
         if transfer.direction == Direction::Backup {
             return self.provide_secret(transfer, credentials).await.map(Some);

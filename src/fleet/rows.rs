@@ -44,6 +44,8 @@ pub struct NamespaceRow {
     pub site: Option<String>,
     /// The Site that may adopt the namespace, from the annotation.
     pub adopt: Option<String>,
+    /// The ID of the Site that a drill has copied into it.
+    pub copy_of: Option<String>,
     pub terminating: bool,
     /// The owner references. The garbage collector deletes the namespace after all owners are
     /// deleted.
@@ -135,6 +137,8 @@ impl NamespaceRow {
             // A drill's scratch namespace is deleted later, so a Site must never adopt it.
             adopt: entry(&metadata.annotations, names::ANNOTATION_ADOPT)
                 .filter(|_| entry(&metadata.labels, names::LABEL_DRILL).is_none()),
+            copy_of: entry(&metadata.labels, names::LABEL_DRILL)
+                .and(entry(&metadata.annotations, names::ANNOTATION_DRILL_OF_ID)),
             terminating: metadata.deletion_timestamp.is_some(),
             owners: metadata.owner_references.iter().flatten().map(Owner::of).collect(),
         }

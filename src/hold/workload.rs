@@ -350,6 +350,25 @@ impl HeldObject {
         Some(self.edit(fields, Some(&record)))
     }
 
+    /// Returns the edit that gives a volume of another cluster its holders and its own reclaim policy, unless it has a record.
+    pub fn adopt(&self, holders: &[Holder], site: &str, policy: &str) -> Option<Edit> {
+        if self.original_state().is_some() {
+            return None;
+        }
+
+        let record = OriginalState {
+            uid: self.precondition.uid.clone(),
+            holders: holders.to_vec(),
+            reclaim_policy: Some(policy.to_owned()),
+            site_id: self.site_id.clone(),
+            ..OriginalState::default()
+        };
+        Some(self.edit(
+            json!({ "metadata": { "labels": { (names::LABEL_KEPT): site } } }),
+            Some(&record),
+        ))
+    }
+
     /// Whether a StatefulSet's PVCs survive both scale-down and deletion.
     pub(crate) fn keeps_claims(&self) -> bool {
         let retention = &self.value["spec"]["persistentVolumeClaimRetentionPolicy"];

@@ -58,6 +58,8 @@ pub const LABEL_DATA_ASKED: &str = "reprieve.dev/data-asked";
 pub const LABEL_DRILL: &str = "reprieve.dev/drill";
 /// Informational annotation on a drill's scratch namespace: the original Site and namespace.
 pub const ANNOTATION_DRILL_OF: &str = "reprieve.dev/drill-of";
+/// Annotation on a scratch namespace: the ID of the Site that it is a copy of.
+pub const ANNOTATION_DRILL_OF_ID: &str = "reprieve.dev/drill-of-id";
 /// Label on a Backup that requests a dedicated RestoreDrill once the Backup is verified. Its value
 /// is `true`.
 pub const LABEL_DRILL_ASKED: &str = "reprieve.dev/drill-asked";
@@ -132,6 +134,8 @@ pub const ANNOTATION_REPLACES_VOLUME: &str = "reprieve.dev/replaces-volume";
 pub const ANNOTATION_RESTORED_FROM: &str = "reprieve.dev/restored-from";
 /// Annotation on a PersistentVolume that a restore has created again: the backup that recorded it.
 pub const ANNOTATION_RECREATED_FROM: &str = "reprieve.dev/recreated-from";
+/// Annotation on a PersistentVolume that was created from the disk ledger: its times in the lost cluster, as JSON.
+pub const ANNOTATION_TAKEN_OVER: &str = "reprieve.dev/taken-over";
 /// Annotation on a PersistentVolume that a restore has passed over: the UID in its `claimRef` at that time.
 /// Until it is bound again, a restore uses it only with `spec.data.from: Volume`.
 pub const ANNOTATION_REPLACED_FOR: &str = "reprieve.dev/replaced-for";

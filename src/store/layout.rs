@@ -153,6 +153,8 @@ pub const ENDED_REQUESTS: &str = "ledger/requests";
 pub const NAMED_REQUESTS: &str = "ledger/request-names";
 pub const ENDED_RESTORES: &str = "ledger/restores";
 
+pub const DISKS: &str = "disks";
+
 pub const POLICIES: &str = "policies";
 
 pub fn policy(name: &str, uid: &str) -> String {
@@ -212,8 +214,18 @@ pub const DATA: &str = "data";
 pub const DATA_KEYS: &str = "keys";
 
 /// The directories of signed documents and records.
-pub const DOCUMENT_DIRECTORIES: [&str; 9] =
-    ["ledger", DATA_KEYS, POLICIES, "retention", RECORDS, RESTORES, TIMINGS, DRILLS, MESSAGES];
+pub const DOCUMENT_DIRECTORIES: [&str; 10] = [
+    "ledger",
+    DISKS,
+    DATA_KEYS,
+    POLICIES,
+    "retention",
+    RECORDS,
+    RESTORES,
+    TIMINGS,
+    DRILLS,
+    MESSAGES,
+];
 
 pub const SIGNATURE_SUFFIX: &str = ".sig";
 

@@ -100,8 +100,8 @@ pub use documents::records::{Record, Records};
 pub use documents::scope::Released;
 pub use documents::timings::{CheckedEstimate, FillTiming, RunTimings, SiteTiming};
 pub use documents::{
-    Documents, drills, erasure, history, ledger, legal_holds, lineage, messages, named_requests,
-    policies, records, timings,
+    Documents, disks, drills, erasure, history, ledger, legal_holds, lineage, messages,
+    named_requests, policies, records, timings,
 };
 pub use error::{Damage, StoreError};
 pub use ownership::{Ownership, Role, SeenOwner};

@@ -77,10 +77,15 @@ pub fn not_erased(
             serde_json::from_value(metadata["creationTimestamp"].clone()).ok();
         if created.is_some_and(|created| created > purge.time)
             && metadata["labels"][names::LABEL_EXPIRED].is_null()
+            && metadata["annotations"][names::ANNOTATION_TAKEN_OVER].is_null()
         {
             continue;
         }
-        if metadata["labels"][names::LABEL_KEPT] == *purge.name {
+        // A restore pins a disk that it cannot mount, so that one never expires.
+        let is_out_of_reach = [names::ANNOTATION_UNMOUNTABLE, names::ANNOTATION_KEEP_DISK]
+            .iter()
+            .all(|key| metadata["annotations"][key].is_string());
+        if metadata["labels"][names::LABEL_KEPT] == *purge.name && !is_out_of_reach {
             return Err(object);
         }
         // Older records have no namespaces. Most Sites have one, with the Site's name.

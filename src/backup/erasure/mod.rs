@@ -25,6 +25,14 @@ use crate::store::expiry;
 use crate::store::{Purge, Store, StoreError, emptied, layout};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+/// The annotations of a disk that the decision reads.
+const ANNOTATIONS: [&str; 5] = [
+    names::ANNOTATION_FORMER,
+    names::ANNOTATION_EXPIRED_FOR,
+    names::ANNOTATION_TAKEN_OVER,
+    names::ANNOTATION_UNMOUNTABLE,
+    names::ANNOTATION_KEEP_DISK,
+];
 
 fn failed(error: impl ToString) -> Error {
     Error::other("check for erased Sites", error)
@@ -38,14 +46,19 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
     // Files that were lost and not erased may come back.
     if !due.is_empty() && emptied::observe(ctx, store).await?.is_none() {
         let time = expiry::time(ctx, "record erasures").await?;
+        // This creates objects for the disks of a lost cluster, so it comes before the objects are read.
+        let mut stored = vec![];
+        for site in &due {
+            stored
+                .push(in_store(ctx, store, site, &purges).await.map_err(|error| error.to_string()));
+        }
         // Read the namespaces first, because their volumes outlast them.
         let remains = Remains {
             copies: copies(ctx).await?,
             disks: disks(ctx).await?,
             labelled: labelled(ctx).await?,
         };
-        for site in due {
-            let stored = in_store(store, &site, &purges).await.map_err(|error| error.to_string());
+        for (site, stored) in due.into_iter().zip(stored) {
             let PurgedSite { purge, order, .. } = site;
             let not_erased = match stored
                 .and_then(|it| Ok([it, decide::not_erased(&purge, &remains)?].concat()))
@@ -73,6 +86,16 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
 
 /// Lists what remains of a Site according to the store.
 async fn in_store(
+    ctx: &Context,
+    store: &Store,
+    site: &PurgedSite,
+    purges: &[Purge],
+) -> Result<Vec<String>> {
+    let disks = super::disks::account_for(ctx, store, &site.purge.id).await?;
+    Ok([disks, other_files(store, site, purges).await.map_err(failed)?].concat())
+}
+
+async fn other_files(
     store: &Store,
     site: &PurgedSite,
     purges: &[Purge],
@@ -189,8 +212,8 @@ async fn disks(ctx: &Context) -> Result<Vec<Value>> {
         let take = |disk: DynamicObject| {
             let (metadata, spec) = (&disk.metadata, &disk.data["spec"]);
             let label = |key: &str| disk.labels().get(key);
-            let [former, expired] = [names::ANNOTATION_FORMER, names::ANNOTATION_EXPIRED_FOR]
-                .map(|key| disk.annotations().get(key));
+            let annotations =
+                Value::from_iter(ANNOTATIONS.map(|key| (key, json!(disk.annotations().get(key)))));
             let namespace = |reference: &str| json!({ "namespace": spec[reference]["namespace"] });
             all.push(json!({
                 "kind": kind.kind,
@@ -201,7 +224,7 @@ async fn disks(ctx: &Context) -> Result<Vec<Value>> {
                         (names::LABEL_KEPT): label(names::LABEL_KEPT),
                         (names::LABEL_EXPIRED): label(names::LABEL_EXPIRED),
                     },
-                    "annotations": { (names::ANNOTATION_FORMER): former, (names::ANNOTATION_EXPIRED_FOR): expired },
+                    "annotations": annotations,
                 },
                 "spec": {
                     "claimRef": namespace("claimRef"),

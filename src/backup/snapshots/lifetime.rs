@@ -1,7 +1,7 @@
 //! Ties snapshots to their backup: they are checked with it, and deleted when it fails or expires.
 
 use kube::ResourceExt;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{observe, owner};
 use crate::cluster::objects::disks::snapshots::Content;
@@ -11,6 +11,8 @@ use crate::kinds::{Backup, names};
 use crate::snapshots::objects::Owner;
 use crate::snapshots::staging::{self, Availability};
 use crate::snapshots::{api, cleanup};
+use crate::store::disks::{Disk, DiskEntry, DiskFile};
+use crate::store::layout::segment;
 use crate::store::{CatalogueEntry, CataloguedSnapshot, Store};
 
 /// Deletes the snapshots of a Backup that is failing.
@@ -54,38 +56,71 @@ pub async fn expire(
     entry: &CatalogueEntry,
     snapshots: &[CataloguedSnapshot],
 ) -> Result<()> {
-    // Only the cluster that took a base snapshot replaces it, so a lost cluster leaves its last ones.
+    // An entry from before the disk ledger names the base snapshots that a lost cluster has left.
     let bases = match entry.storage.as_ref().filter(|it| !it.bases.is_empty()) {
         Some(storage) if storage.cluster != ctx.cluster_id().await? => &storage.bases[..],
         _ => &[],
     };
 
     for snapshot in snapshots.iter().chain(bases) {
-        let owner = owner_of(entry, snapshot);
-        let marks = json!({
-            "labels": { (names::LABEL_SNAPSHOT_FOR): owner.uid, (names::LABEL_EXPIRED): "true" },
-            "annotations": { (names::ANNOTATION_EXPIRED_FOR): entry.site.id },
-        });
         match api::content(&ctx.client, &snapshot.content).await? {
             Some(live) if Content::of(&live).handle.as_ref() == Some(&snapshot.handle) => {
+                let marks = expired_marks(&entry.site.id, &owner_of(entry, snapshot));
                 untyped::patch(&ctx.client, &live, json!({ "metadata": marks })).await?;
             }
             // Another cluster took the snapshot. In a copy of its store, it may still need it.
             None if is_original(store, entry) && has_driver(ctx, snapshot).await? => {
-                staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &marks).await?;
+                let mut taken = ledger_entry(&ctx.cluster_id().await?, entry, snapshot);
+                taken.is_taken_over = true;
+                record(store, entry, &taken).await?;
+                import_expired(ctx, &entry.site.id, &entry.backup, snapshot).await?;
             }
-            _ => {
-                let CataloguedSnapshot { driver, handle, .. } = snapshot;
-                let recorded = store.record_left_snapshot(&entry.site.id, driver, handle).await;
-                recorded.map_err(|error| Error::other("record a snapshot that remains", error))?;
-                tracing::warn!(
-                    "cannot delete the snapshot {handle} of the expired backup {} from this cluster; if it \
-                     still exists, delete it in the storage system of the driver {driver}",
-                    entry.backup,
-                );
-            }
+            _ => leave(store, entry, snapshot).await?,
         }
     }
+    Ok(())
+}
+
+fn expired_marks(site_id: &str, owner: &Owner) -> Value {
+    json!({
+        "labels": { (names::LABEL_SNAPSHOT_FOR): owner.uid, (names::LABEL_EXPIRED): "true" },
+        "annotations": { (names::ANNOTATION_EXPIRED_FOR): site_id },
+    })
+}
+
+/// Creates a content for a snapshot of another cluster. The expiry deletes it unless a backup names it.
+pub async fn import_expired(
+    ctx: &Context,
+    site_id: &str,
+    backup: &str,
+    snapshot: &CataloguedSnapshot,
+) -> Result<()> {
+    let owner = Owner::backup(backup, snapshot.backup_uid.as_deref().unwrap_or_default());
+    let marks = expired_marks(site_id, &owner);
+    staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &marks).await.map(drop)
+}
+
+fn ledger_entry(cluster: &str, entry: &CatalogueEntry, snapshot: &CataloguedSnapshot) -> DiskEntry {
+    let origin = entry.storage.as_ref().map_or("", |it| &it.store);
+    DiskEntry::new(cluster, origin, entry.time, vec![Disk::Snapshot(snapshot.clone())])
+}
+
+async fn record(store: &Store, entry: &CatalogueEntry, disks: &DiskEntry) -> Result<()> {
+    let file = DiskFile::of_entry(&segment(&entry.site.id), disks);
+    let recorded = store.record_disks(&file, disks).await;
+    recorded.map_err(|error| Error::other("record a snapshot that may remain", error))
+}
+
+/// Passes a snapshot that this cluster cannot delete on to the disk ledger.
+async fn leave(store: &Store, entry: &CatalogueEntry, snapshot: &CataloguedSnapshot) -> Result<()> {
+    record(store, entry, &ledger_entry("", entry, snapshot)).await?;
+
+    let CataloguedSnapshot { driver, handle, .. } = snapshot;
+    tracing::warn!(
+        "cannot delete the snapshot {handle} of the expired backup {} from this cluster; if it \
+         still exists, delete it in the storage system of the driver {driver}",
+        entry.backup,
+    );
     Ok(())
 }
 

@@ -25,7 +25,9 @@ use crate::cluster::objects::untyped;
 use crate::cluster::{Context, EventRecord, Result};
 use crate::kinds::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::snapshots::objects::{BEING_DELETED, Owner, catalogued};
-use crate::store::CataloguedSnapshot;
+use crate::store::disks::{Disk, DiskEntry, DiskFile};
+use crate::store::layout::segment;
+use crate::store::{CataloguedSnapshot, Store};
 
 pub fn owner(backup: &Backup) -> Owner {
     Owner::backup(&backup.name_any(), &backup.uid().unwrap_or_default())
@@ -109,6 +111,7 @@ pub async fn delete_finished(ctx: &Context, facts: &mut Facts, finished: &[Value
 /// Advances the snapshots. Returns a decision until all of them are taken.
 pub async fn take(
     ctx: &Context,
+    store: &Store,
     facts: &mut Facts,
     archive: Archive,
 ) -> Result<Result<Taken, Box<Decision>>> {
@@ -141,7 +144,7 @@ pub async fn take(
     for (old, observed) in old.iter().zip(&observed) {
         let (mut snapshot, act) =
             decide::next(facts, old, observed, users.is_unused(&old.claim), ctx.now());
-        if let Some(refusal) = perform(ctx, facts, &snapshot, observed, act).await? {
+        if let Some(refusal) = perform(ctx, store, facts, &snapshot, observed, act).await? {
             snapshot.message = Some(refusal);
         }
         if let Some(message) = snapshot.message.as_ref().filter(|_| snapshot.message != old.message)
@@ -188,9 +191,31 @@ pub async fn take(
     Ok(Ok(Taken { ready: (ready.len() == new.len()).then_some(ready), finished }))
 }
 
-/// Returns the API server's refusal of a VolumeSnapshot, such as an exceeded ResourceQuota.
+/// Notes in the disk ledger that a snapshot is about to be requested. Returns why that has failed.
+async fn announce(
+    ctx: &Context,
+    store: &Store,
+    facts: &Facts,
+    snapshot: &SnapshotStatus,
+) -> Result<Option<String>> {
+    let cluster = ctx.cluster_id().await?;
+    let id = status_of(facts).site.and_then(|it| it.id).unwrap_or_default();
+    let request = Disk::Requested {
+        backup_uid: owner(&facts.backup).uid,
+        claim: snapshot.claim.clone(),
+        volume_handle: snapshot.volume_handle.clone(),
+    };
+
+    let time = snapshot.start_time.unwrap_or(ctx.now());
+    let file = DiskFile::of_event(&segment(&id), &cluster, &json!([request, time]));
+    let entry = DiskEntry::new(&cluster, &store.url_digest(), time, vec![request]);
+    Ok(store.record_disks(&file, &entry).await.err().map(|error| error.to_string()))
+}
+
+/// Returns why a VolumeSnapshot cannot be created now, such as an exceeded ResourceQuota.
 async fn perform(
     ctx: &Context,
+    store: &Store,
     facts: &Facts,
     snapshot: &SnapshotStatus,
     observed: &Observed,
@@ -199,6 +224,9 @@ async fn perform(
     let (owner, claim) = (owner(&facts.backup), &snapshot.claim);
     match (act, &observed.content) {
         (Act::Create, _) => {
+            if let Some(why) = announce(ctx, store, facts, snapshot).await? {
+                return Ok(Some(why));
+            }
             let source = json!({ "persistentVolumeClaimName": split_claim(claim).1 });
             let spec = json!({ "source": source, "volumeSnapshotClassName": snapshot.class_name });
             match untyped::create(&ctx.client, &owner.snapshot(claim, &spec)).await {

@@ -88,6 +88,8 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         // Backups.
         backup::run(ctx(), store(), queue, movers.clone(), down()).boxed(),
         backup::snapshots::base::run(ctx(), fleet(), keeps_bases, down()).boxed(),
+        backup::disks::mirror::run(ctx(), store(), fleet(), down()).boxed(),
+        backup::disks::successor::run(ctx(), store(), fleet(), down()).boxed(),
         backup::schedule::run(ctx(), down()).boxed(),
         backup::on_change::run(ctx(), store(), fleet(), inventories(), down()).boxed(),
         backup::retention::periodic::run(ctx(), store(), down()).boxed(),

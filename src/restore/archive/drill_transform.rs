@@ -105,6 +105,7 @@ pub struct DrillTransform {
     /// The input from which the scratch namespace names are derived.
     seed: String,
     site: String,
+    site_id: String,
     namespaces: BTreeSet<String>,
     not_proved: BTreeMap<(String, &'static str), i64>,
     /// The hooks to run. Set once the Site has been read.
@@ -122,6 +123,7 @@ impl DrillTransform {
             drill_uid: drill_uid.clone(),
             seed: format!("{restore_uid}/{}", job.name),
             site: job.site.name.clone(),
+            site_id: job.site.id.clone(),
             namespaces: BTreeSet::new(),
             not_proved: BTreeMap::new(),
             hooks: None,
@@ -325,6 +327,7 @@ impl DrillTransform {
                 metadata["labels"][names::LABEL_DRILL] = json!(self.drill_uid);
                 metadata["annotations"][names::ANNOTATION_DRILL_OF] =
                     json!(format!("{}/{}", self.site, key.name));
+                metadata["annotations"][names::ANNOTATION_DRILL_OF_ID] = json!(self.site_id);
             }
         }
     }

@@ -137,7 +137,7 @@ fn moves_objects_and_strips_their_metadata() {
         "labels": {"reprieve.dev/site": "acme", "team": "a"}, "annotations": {"x": "y"}}});
     let expected = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": scratch,
         "labels": {"reprieve.dev/drill": "d-1", "team": "a"},
-        "annotations": {"reprieve.dev/drill-of": "acme/acme"}}});
+        "annotations": {"reprieve.dev/drill-of": "acme/acme", "reprieve.dev/drill-of-id": drill.site_id}}});
     assert_eq!(rewrite(&mut drill, &namespace), Some(expected));
     let not_proved = drill.not_proved();
     assert!(

@@ -19,7 +19,7 @@ pub struct Storage {
     /// At most one for each PVC. They are never encrypted, because expiry has no private key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<CataloguedSnapshot>,
-    /// The snapshots that were kept only until the next ones. If their cluster is lost, nothing else names them.
+    /// The snapshots that were kept only until the next ones. Only entries from before the disk ledger have them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bases: Vec<CataloguedSnapshot>,
 }

@@ -47,7 +47,7 @@ pub struct Erasure {
     pub signed_by: Option<String>,
 }
 
-/// A snapshot of an expired backup that this cluster could not delete.
+/// A snapshot of an expired backup that a cluster could not delete, as releases without a disk ledger noted it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftSnapshot {
     format: String,
@@ -147,20 +147,6 @@ impl Store {
             }
         }
         Ok(hold)
-    }
-
-    pub async fn record_left_snapshot(
-        &self,
-        id: &str,
-        driver: &str,
-        handle: &str,
-    ) -> Result<(), StoreError> {
-        let record = LeftSnapshot {
-            format: "reprieve.dev/left-snapshot/v1".into(),
-            driver: driver.into(),
-            handle: handle.into(),
-        };
-        self.put_once(&of_purge(layout::LEFT_SNAPSHOTS, id, handle), &record).await.map(drop)
     }
 
     pub async fn left_snapshots(&self, id: &str) -> Result<Vec<LeftSnapshot>, StoreError> {

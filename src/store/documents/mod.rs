@@ -2,6 +2,7 @@
 //! cluster. They are encrypted like archives. Each signature covers the document's location, so one
 //! document cannot replace another.
 
+pub mod disks;
 pub mod drills;
 mod earlier_owners;
 pub mod erasure;
@@ -41,6 +42,21 @@ pub struct Documents<T> {
 }
 
 impl<T> Documents<T> {
+    async fn collect(
+        reads: Vec<impl Future<Output = Result<Option<T>, StoreError>>>,
+    ) -> Result<Self, StoreError> {
+        let mut reads = futures::stream::iter(reads).buffered(MAX_IN_FLIGHT);
+        let mut found = Documents { good: vec![], refused: vec![] };
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok(document) => found.good.extend(document),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => found.refused.push(error),
+            }
+        }
+        Ok(found)
+    }
+
     /// Fails if a document is unreadable.
     pub fn complete(mut self) -> Result<Vec<T>, StoreError> {
         self.refused.pop().map_or(Ok(self.good), Err)
@@ -127,17 +143,7 @@ impl Store {
     ) -> Result<Documents<T>, StoreError> {
         let reads =
             locations.into_iter().map(|location| async move { self.document(&location).await });
-        let reads: Vec<_> = reads.collect();
-        let mut reads = futures::stream::iter(reads).buffered(MAX_IN_FLIGHT);
-        let mut found = Documents { good: vec![], refused: vec![] };
-        while let Some(read) = reads.next().await {
-            match read {
-                Ok(document) => found.good.extend(document),
-                Err(error) if error.is_transient() => return Err(error),
-                Err(error) => found.refused.push(error),
-            }
-        }
-        Ok(found)
+        Documents::collect(reads.collect()).await
     }
 
     fn seal_document<T: Serialize>(

@@ -93,6 +93,12 @@ impl Store {
         self.access.other_cluster()
     }
 
+    /// Treats this store as the one with that URL, for a test that opens a bucket through its directory.
+    #[cfg(feature = "sandbox")]
+    pub fn known_as(self, url: &str) -> Self {
+        Self { url: url.to_owned(), ..self }
+    }
+
     /// Returns a value that distinguishes this store from its copies.
     pub fn url_digest(&self) -> String {
         digest_of(self.url().trim_end_matches('/').as_bytes())

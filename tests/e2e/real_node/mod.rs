@@ -14,6 +14,7 @@ mod first_pages;
 mod game_day;
 mod install;
 mod isolation;
+mod later;
 mod mass_rollback;
 mod recovery;
 mod rollback;

@@ -38,6 +38,12 @@ pub fn handles(backup: &Value) -> BTreeSet<String> {
         .collect()
 }
 
+/// Like [`Stage::stored`], without a cluster.
+pub fn stored_in(disks: &Path, kind: &str) -> BTreeSet<String> {
+    let entries = fs::read_dir(disks.join(kind)).into_iter().flatten().flatten();
+    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+}
+
 impl Stage {
     /// Starts the node, without Reprieve. Returns `None` and says why if this machine cannot run it.
     pub async fn bare(storage: Option<&Path>) -> Option<Self> {
@@ -279,8 +285,7 @@ impl Stage {
 
     /// Returns the handles of the `volumes` or `snapshots` in the storage system.
     pub fn stored(&self, kind: &str) -> BTreeSet<String> {
-        let entries = fs::read_dir(self.disks().join(kind)).into_iter().flatten().flatten();
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+        stored_in(&self.disks(), kind)
     }
 
     /// Returns the handle of one base snapshot for each volume that has any.

@@ -121,6 +121,10 @@ impl Disks {
         Self(volumes.into_iter().map(Disk::of).collect())
     }
 
+    pub fn add(&mut self, volume: &Value) {
+        self.0.push(Disk::of(volume));
+    }
+
     /// Reads the volumes from the API server, and not from a cache.
     pub async fn list(client: &Client) -> Result<Self> {
         let mut all = vec![];

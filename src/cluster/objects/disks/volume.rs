@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::claim_record::{ClaimRecord, recorded_owner};
@@ -59,6 +60,10 @@ pub struct Volume {
     pub is_formatted: bool,
     /// Whether a restore created it from the record in a backup.
     pub is_recreated: bool,
+    /// Whether it was created from the disk ledger of another cluster, and has had no PVC since.
+    pub is_taken_over: bool,
+    /// Whether a user wants its disk to stay.
+    pub is_pinned: bool,
     /// Whether it belongs to a mover.
     pub is_temporary: bool,
     /// The mover that has begun to fill it and has not finished.
@@ -69,6 +74,23 @@ pub struct Volume {
     pub is_tested: bool,
     /// The NodeSelector that it requires, as JSON.
     pub node_affinity: Option<Box<str>>,
+}
+
+/// The times that a volume had in another cluster. They apply until it gets a new PVC.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TakenOver {
+    pub claim_uid: Value,
+    pub created: Option<Time>,
+    pub released: Option<Time>,
+}
+
+impl TakenOver {
+    fn of(live: &Value) -> Option<Self> {
+        let text = live["metadata"]["annotations"][names::ANNOTATION_TAKEN_OVER].as_str()?;
+        let record: Self = serde_json::from_str(text).ok()?;
+        (record.claim_uid == live["spec"]["claimRef"]["uid"]).then_some(record)
+    }
 }
 
 /// Parts of the names of the drivers and provisioners that serve directories.
@@ -85,13 +107,21 @@ impl Volume {
         let is_bound = live["status"]["phase"] == "Bound";
         let transition = time(&live["status"]["lastPhaseTransitionTime"]);
         let last_claim = ClaimRecord::of(live);
+        let earlier = TakenOver::of(live);
         Self {
             name: text(&metadata["name"]).unwrap_or_default(),
             uid: text(&metadata["uid"]).unwrap_or_default(),
-            created: time(&metadata["creationTimestamp"]),
+            created: earlier
+                .as_ref()
+                .and_then(|it| it.created)
+                .or(time(&metadata["creationTimestamp"])),
             claim: claim.map(|(namespace, name)| format!("{namespace}/{name}")),
             claim_uid: text(&reference["uid"]),
-            released: transition.filter(|_| is_released),
+            released: earlier
+                .as_ref()
+                .and_then(|it| it.released)
+                .or(transition)
+                .filter(|_| is_released),
             unbound_since: transition.filter(|_| !is_bound),
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
@@ -129,6 +159,8 @@ impl Volume {
                 Some("ext2" | "ext3" | "ext4" | "xfs" | "btrfs")
             ),
             is_recreated: metadata["annotations"][names::ANNOTATION_RECREATED_FROM].is_string(),
+            is_taken_over: earlier.is_some(),
+            is_pinned: !metadata["annotations"][names::ANNOTATION_KEEP_DISK].is_null(),
             half_filled_by: text(&metadata["annotations"][names::ANNOTATION_HALF_FILLED]),
             unmountable: text(&metadata["annotations"][names::ANNOTATION_UNMOUNTABLE]),
             is_tested: metadata["annotations"][names::ANNOTATION_MOUNTED].is_string(),

@@ -2,8 +2,6 @@
 
 use std::process::Command;
 
-use clap::{Args, FromArgMatches};
-use reprieve::store::StoreArgs;
 use serde_json::{Value, json};
 
 use super::WITH_DATA;
@@ -11,7 +9,7 @@ use crate::plugin::PluginUser;
 use crate::real_node::stage::{Stage, eventually, handles};
 use crate::real_node::tenant::create_files;
 use crate::support::checks::text;
-use crate::support::expiry::Housekeeper;
+
 use crate::support::files::paths_below;
 use crate::support::user::{REPRIEVE, grant, steps};
 
@@ -22,18 +20,6 @@ fn files_of(stage: &Stage, id: &str) -> [usize; 3] {
             false => 0,
         }
     })
-}
-
-/// Returns a kubeconfig that impersonates the operator. It has a token, because the proxy forwards no certificate.
-async fn as_operator(stage: &Stage) -> std::path::PathBuf {
-    stage.admin.kubectl("create clusterrolebinding later --clusterrole=cluster-admin --serviceaccount=default:default").expect_ok();
-    let path =
-        stage.sandbox.service_account_kubeconfig("default", "default").await.expect("a kubeconfig");
-    let mut config: Value =
-        serde_json::from_slice(&std::fs::read(&path).expect("read it")).expect("JSON");
-    config["users"][0]["user"]["as"] = json!(reprieve::kinds::names::OPERATOR_USER);
-    std::fs::write(&path, config.to_string()).expect("write it");
-    path
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,14 +67,7 @@ async fn the_record_is_signed_only_when_every_copy_is_gone() {
         format!("--age-identity-file={}", keys.join("identity.txt").display()),
     ];
     let verify = || Command::new(REPRIEVE).args(&flags).arg("site-acme").output().expect("it runs");
-    let matches = StoreArgs::augment_args(clap::Command::new("store")).get_matches_from(&flags);
-    let store = StoreArgs::from_arg_matches(&matches)
-        .expect("the flags")
-        .open()
-        .await
-        .expect("open the store");
-    let operator = as_operator(&stage).await;
-    let later = Housekeeper::with(&stage.sandbox, &operator, store).await;
+    let later = stage.housekeeper().await;
     for days in [0, 8] {
         later.run_after_days(days).await;
     }

@@ -8,6 +8,7 @@ mod deletion;
 mod drills;
 mod erasure;
 mod fleet;
+mod ledger;
 mod lost_disks;
 mod new_cluster;
 mod no_harm;

@@ -24,8 +24,11 @@ fn run(default_seed: u64) {
     let seed = std::env::var("REPRIEVE_TEST_SEED")
         .map_or(default_seed, |seed| seed.parse().expect("REPRIEVE_TEST_SEED is a whole number"));
     eprintln!("seed {seed}");
-    let (node, _) = tokio::task::block_in_place(|| sequence::run(seed, STEPS, node::Node::start));
-    tokio::task::block_in_place(|| node.expect_no_leak());
+    tokio::task::block_in_place(|| {
+        let (node, _) = sequence::run(seed, STEPS, |setup| node::Node::start(setup, seed));
+        node.expect_no_leak();
+        node.expect_complete_erasure();
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

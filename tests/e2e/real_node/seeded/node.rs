@@ -5,7 +5,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use reprieve::cluster::Context;
 use reprieve::kinds::{ClaimResult, DataSource};
 use reprieve::store::{CatalogueEntry, Store};
 use serde_json::{Value, json};
@@ -13,13 +12,15 @@ use serde_json::{Value, json};
 use super::disks;
 use super::system::{Claim, Event, Outcome, Request, Seen, Setup, System};
 use crate::real_node::data::WITH_DATA;
-use crate::real_node::stage::{Stage, eventually};
+use crate::real_node::stage::{Stage, eventually, stored_in};
 use crate::real_node::tenant::{claim, create_static_volume, mount, scale_files};
 use crate::support::checks::{elements, text};
 use crate::support::files::{flip_bit, paths_below};
 use crate::support::user::condition;
 
 const ID: &str = "site-acme";
+/// About as long as a backup with a copy takes.
+const MAX_BACKUP_MILLIS: u64 = 10_000;
 const QUICK_TAKEOVER: [&str; 2] = ["--set-string", "settings.REPRIEVE_STORE_TAKEOVER_SECONDS=20"];
 
 pub struct Node {
@@ -28,8 +29,11 @@ pub struct Node {
     stage: Option<Stage>,
     /// The directory of the static volume.
     static_disk: Option<(String, PathBuf)>,
-    /// The volumes and snapshots of lost clusters, which no later cluster deletes.
+    /// The volumes and snapshots of lost clusters, which may stay until an erasure.
     abandoned: BTreeSet<String>,
+    /// The clones that a lost cluster has left.
+    clones: BTreeSet<String>,
+    random: fastrand::Rng,
     last_id: u32,
     storage: tempfile::TempDir,
 }
@@ -39,7 +43,7 @@ fn wait<T>(future: impl Future<Output = T>) -> T {
 }
 
 impl Node {
-    pub fn start(setup: Setup) -> Self {
+    pub fn start(setup: Setup, seed: u64) -> Self {
         eprintln!("{setup:?}");
         let storage = tempfile::tempdir().expect("a directory");
         let mut node = Self {
@@ -47,6 +51,8 @@ impl Node {
             stage: None,
             static_disk: None,
             abandoned: BTreeSet::new(),
+            clones: BTreeSet::new(),
+            random: fastrand::Rng::with_seed(seed),
             last_id: 0,
             storage,
         };
@@ -84,13 +90,18 @@ impl Node {
 
     fn lose_cluster(&mut self, with_storage: bool) {
         let (disks, owners) = (self.stage().disks(), self.stage().bucket().join("owner"));
-        self.abandoned.extend(
-            ["volumes", "snapshots"]
-                .iter()
-                .flat_map(|kind| self.stage().stored(kind))
-                .collect::<Vec<_>>(),
-        );
+        let settled = self.stage().stored("volumes");
+        if !with_storage {
+            // The loss can come at any step of a backup.
+            let name = self.new_name("interrupted");
+            self.stage().start_backup("acme", &name);
+            std::thread::sleep(Duration::from_millis(self.random.u64(..MAX_BACKUP_MILLIS)));
+        }
         (self.stage, self.static_disk) = (None, None);
+
+        let [volumes, snapshots] = ["volumes", "snapshots"].map(|kind| stored_in(&disks, kind));
+        self.clones.extend(&volumes - &settled);
+        self.abandoned.extend(&volumes | &snapshots);
         if with_storage {
             fs::remove_dir_all(disks).expect("lose the storage system");
         }
@@ -153,8 +164,7 @@ impl Node {
     /// The operator sweeps only every six hours, so this process runs the same code.
     fn expire(&self) {
         std::thread::sleep(Duration::from_secs(6));
-        let ctx = Context::new(self.stage().sandbox.admin());
-        wait(reprieve::backup::housekeeping::run_once(&ctx, &self.store()));
+        wait(wait(self.stage().housekeeper()).run_after_days(0));
     }
 
     /// The window cannot be shortened for a volume that is in the bin, so this orders the release.
@@ -206,6 +216,7 @@ impl Node {
         self.stage()
             .stored("volumes")
             .into_iter()
+            .filter(|it| !self.clones.contains(it))
             .map(directory)
             .chain(self.static_disk.clone())
             .collect()
@@ -246,6 +257,41 @@ impl Node {
         eventually("the deletion of other snapshots", || {
             stage.stored("snapshots").difference(&known).count() <= usize::from(is_waiting)
         });
+    }
+
+    /// Ends the tenant, unless it is lost. The record must name whatever still has one of its files.
+    pub fn expect_complete_erasure(&self) {
+        let stage = self.stage();
+        let site = stage.admin.try_get("site acme").unwrap_or_default();
+        if site["status"]["state"] == "Active" && self.settle().is_object() {
+            stage.purge("last", &["acme"]);
+        } else if wait(self.store().purged_site(ID))
+            .expect("the ledger")
+            .is_none_or(|it| it.doubt.is_some())
+        {
+            return eprintln!("no erasure, because the sequence has ended with a lost tenant");
+        }
+
+        let volumes = stage.admin.get("pv");
+        let later = wait(stage.housekeeper());
+        let named = wait(stage.erase("acme", &later)).not_erased.join("\n");
+        let is_named = |directory: PathBuf, handle: &str| {
+            let volume = elements(&volumes["items"])
+                .iter()
+                .find(|it| it["spec"]["csi"]["volumeHandle"] == handle);
+            let source = fs::read_to_string(directory.join("source")).unwrap_or_default();
+            disks::read(&directory.join("data")).is_empty()
+                || named.contains(handle)
+                || volume.is_some_and(|it| named.contains(text(&it["metadata"]["name"])))
+                || named.contains(&format!("a snapshot of the volume {source}"))
+        };
+
+        for kind in ["volumes", "snapshots"] {
+            for handle in stage.stored(kind) {
+                let directory = stage.disks().join(kind).join(&handle);
+                assert!(is_named(directory, &handle), "{kind}/{handle} is not in:\n{named}");
+            }
+        }
     }
 }
 

@@ -1,0 +1,89 @@
+//! Keeps the [disk ledger](crate::store::disks) current, and takes over the disks of a lost cluster.
+//!
+//! A takeover deletes nothing itself. It gives each disk an object in this cluster, which then expires like any other.
+
+mod act;
+mod decide;
+mod facts;
+pub mod mirror;
+mod observe;
+pub mod successor;
+
+use futures::{StreamExt as _, stream};
+
+use self::observe::{Cluster, failed};
+use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours};
+use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::{Context, Result};
+use crate::kinds::names::LABEL_KEPT;
+use crate::snapshots::api;
+use crate::snapshots::objects::catalogued;
+use crate::store::Store;
+use crate::store::disks::{Disk, DiskEntry, DiskFile, by_site};
+use crate::store::layout::segment;
+
+const SITES_IN_FLIGHT: usize = 8;
+
+/// Forgets the disks that are gone, and takes over those of other clusters. A failure for one Site stops no other.
+pub async fn sweep(ctx: &Context, store: &Store) -> Result<()> {
+    let files = store.disk_files(None).await.map_err(failed)?;
+    let recorded = record_retained_snapshots(ctx, store, &files).await;
+    settle(ctx, store, files).await.and(recorded)
+}
+
+/// Records the tenants' own snapshots that a hold has retained. No other cluster deletes them, so they name no store.
+async fn record_retained_snapshots(ctx: &Context, store: &Store, known: &[DiskFile]) -> Result<()> {
+    let cluster = ctx.cluster_id().await?;
+    let labels = format!("{LABEL_KEPT},{}", not_ours());
+
+    for content in api::list(&ctx.client, content_kind(), &labels).await?.iter().flatten() {
+        let id = OriginalState::of(content).and_then(|it| it.site_id);
+        let Some((id, snapshot)) = id.zip(catalogued("", content)) else { continue };
+
+        let entry = DiskEntry::new(&cluster, "", ctx.now(), vec![Disk::Snapshot(snapshot)]);
+        let file = DiskFile::of_entry(&segment(&id), &entry);
+        if known.binary_search(&file).is_err() {
+            store.record_disks(&file, &entry).await.map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Takes over what it can of a purged Site, and describes each disk that is from another cluster.
+pub async fn account_for(ctx: &Context, store: &Store, id: &str) -> Result<Vec<String>> {
+    let cluster = ctx.cluster_id().await?;
+    let foreign = async || {
+        let files = store.disk_files(Some(id)).await?;
+        let mut all = store.disk_entries(files).await?.complete()?;
+        all.retain(|(_, entry)| entry.cluster != cluster || entry.is_taken_over);
+        Ok(all)
+    };
+
+    let mut entries = foreign().await.map_err(failed)?;
+    if !entries.is_empty() {
+        settle(ctx, store, entries.into_iter().map(|(file, _)| file).collect()).await?;
+        entries = foreign().await.map_err(failed)?;
+    }
+    Ok(decide::describe(entries.iter().map(|(_, entry)| entry)))
+}
+
+async fn settle(ctx: &Context, store: &Store, mut files: Vec<DiskFile>) -> Result<()> {
+    let id = ctx.cluster_id().await?;
+    files.retain(|it| !it.is_state_in(&id));
+    if files.is_empty() {
+        return Ok(());
+    }
+
+    // Read this after the list, so that it has the object of each listed disk that still exists.
+    let cluster = &Cluster::read(ctx, store).await?;
+    let settle_site = async |files| {
+        let facts = observe::site(ctx, store, cluster, files).await?;
+        act::apply(ctx, store, &facts, decide::decide(&facts)).await
+    };
+    let sites = Vec::from_iter(by_site(files).into_values().map(settle_site));
+    let results: Vec<_> = stream::iter(sites).buffer_unordered(SITES_IN_FLIGHT).collect().await;
+
+    let obsolete = Vec::from_iter(results.iter().flatten().flatten().cloned());
+    store.forget_disks(&obsolete).await.map_err(failed)?;
+    results.into_iter().try_for_each(|it| it.map(drop))
+}
