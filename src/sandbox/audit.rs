@@ -20,7 +20,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -212,12 +212,21 @@ impl AuditLog {
         Self { path: path.to_owned(), file: None, at: 0, rest: BytesMut::new() }
     }
 
-    /// Opens the log at its current end.
+    /// Opens the log after its last complete line. A long line can be visible before its write has ended.
     pub fn open_at_end(path: &Path) -> Result<Self> {
         let mut log = Self::open(path);
         log.attach()?;
         if let Some((file, _)) = &mut log.file {
             log.at = file.seek(SeekFrom::End(0))?;
+            let mut byte = [0];
+            while log.at > 0 {
+                file.read_exact_at(&mut byte, log.at - 1)?;
+                if byte == *b"\n" {
+                    break;
+                }
+                log.at -= 1;
+            }
+            file.seek(SeekFrom::Start(log.at))?;
         }
         Ok(log)
     }

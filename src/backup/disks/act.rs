@@ -33,7 +33,7 @@ pub async fn apply(
                 (Step::Forget, _) => {}
                 (Step::Pin(name), _) => pin(ctx, &name).await?,
                 (Step::TakeOver(form), Some(tenant)) if take_over(ctx, tenant, &form).await? => {
-                    taken.push(form);
+                    taken.push(*form);
                 }
                 _ => remaining.push(disk.clone()),
             }

@@ -23,7 +23,7 @@ pub enum Step {
     /// Keep the PersistentVolume with this name for good, because another cluster has used its disk since.
     Pin(String),
     /// Give this form of the disk an object in this cluster.
-    TakeOver(Disk),
+    TakeOver(Box<Disk>),
 }
 
 /// Returns a step for each disk of each entry.
@@ -184,7 +184,7 @@ fn take_over_if_allowed(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> St
                 && has_own_storage(manifest)
         }
     };
-    if is_allowed { Step::TakeOver(disk.clone()) } else { Step::Keep }
+    if is_allowed { Step::TakeOver(Box::new(disk.clone())) } else { Step::Keep }
 }
 
 /// Describes the disks of other clusters for an erasure record, each once.

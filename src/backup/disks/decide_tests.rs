@@ -144,7 +144,10 @@ fn of_two_entries_for_one_volume_the_cautious_one_applies() {
         (names::ANNOTATION_FORMER): r#"{"uid":"pv","requests":["bin"]}"#,
     });
     let pinned = Disk::Volume { manifest: pinned, is_shared: false };
-    assert_eq!(with(&[pinned.clone(), volume("Released")]), vec![Step::TakeOver(pinned); 2]);
+    assert_eq!(
+        with(&[pinned.clone(), volume("Released")]),
+        vec![Step::TakeOver(Box::new(pinned)); 2]
+    );
 }
 
 #[test]
