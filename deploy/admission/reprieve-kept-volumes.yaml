@@ -63,6 +63,25 @@ spec:
     messageExpression: "'the ' + (variables.isVolume ? 'reclaim policy' : 'deletion policy') + ' of ' + variables.what + ' can be changed only by the operator, because the object is retained for a Site' + variables.how"
     reason: Forbidden
   - expression: >-
+      variables.isOperator || request.operation != 'UPDATE' || !variables.isVolume ||
+      request.?subResource.orValue('') != '' || !variables.kept ||
+      !variables.is[?'reprieve.dev/former'].orValue('').contains('"reclaimPolicy":"Delete"') ||
+      'reprieve.dev/keep-disk' in variables.is || request.userInfo.username ==
+      'system:kube-controller-manager' ||
+      request.userInfo.username.startsWith('system:serviceaccount:kube-system:') || dyn(object).spec != dyn(oldObject).spec || variables.before !=
+      variables.after || object.metadata.?finalizers != oldObject.metadata.?finalizers ||
+      object.metadata.?ownerReferences != oldObject.metadata.?ownerReferences ||
+      variables.was.exists(key, !(key in variables.is)) || variables.is.exists(key, key !=
+      'kubectl.kubernetes.io/last-applied-configuration' && variables.was[?key] !=
+      variables.is[?key])
+    message: >-
+      the policy Retain is temporary; to keep the disk, set the annotation
+      reprieve.dev/keep-disk
+    messageExpression: >-
+      variables.what + ' has the policy Retain only until Reprieve releases it, and
+      then gets Delete back, so setting Retain would not keep its disk' + variables.how
+    reason: Forbidden
+  - expression: >-
       variables.isOperator || request.operation == 'DELETE' ||
       variables.was[?'reprieve.dev/former'] == variables.is[?'reprieve.dev/former']
     message: >-

@@ -131,6 +131,28 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                      ' + variables.what + ' can be changed only by the operator, because the \
                      object is retained for a Site' + variables.how",
             },
+            // The volume has `Retain` already, so setting it is an update that changes nothing.
+            Check {
+                what: "Setting `Retain` on a retained PersistentVolume whose own policy is `Delete`, or \
+                     any other UPDATE that changes nothing",
+                who: "the operator and the controllers of Kubernetes, and everyone if it has `keep-disk`",
+                allow: r#"variables.isOperator || request.operation != 'UPDATE' || !variables.isVolume
+                    || request.?subResource.orValue('') != '' || !variables.kept
+                    || !variables.is[?'$ANNOTATION_FORMER'].orValue('').contains('"reclaimPolicy":"Delete"')
+                    || '$GROUP/keep-disk' in variables.is
+                    || request.userInfo.username == 'system:kube-controller-manager'
+                    || request.userInfo.username.startsWith('system:serviceaccount:kube-system:')
+                    || dyn(object).spec != dyn(oldObject).spec || variables.before != variables.after
+                    || object.metadata.?finalizers != oldObject.metadata.?finalizers
+                    || object.metadata.?ownerReferences != oldObject.metadata.?ownerReferences
+                    || variables.was.exists(key, !(key in variables.is))
+                    || variables.is.exists(key, key != 'kubectl.kubernetes.io/last-applied-configuration'
+                        && variables.was[?key] != variables.is[?key])"#,
+                message: "the policy Retain is temporary; to keep the disk, set the annotation \
+                     reprieve.dev/keep-disk",
+                explain: "variables.what + ' has the policy Retain only until Reprieve releases it, and \
+                     then gets Delete back, so setting Retain would not keep its disk' + variables.how",
+            },
             Check {
                 what: "Setting, changing or removing the annotation `reprieve.dev/former` on a \
                      PersistentVolume or VolumeSnapshotContent",
@@ -173,8 +195,7 @@ pub(super) fn kept_volumes() -> GuardPolicy {
     .build()
 }
 
-/// Warns a user who sets `Retain` on a volume that has it only until Reprieve releases it. Such a patch
-/// changes nothing, and neither does a GitOps sync, so a denial would refuse both.
+/// Warns a user who changes a volume that has `Retain` only until Reprieve releases it. The change may include that policy.
 pub(super) fn keep_disk_advice() -> GuardPolicy {
     Policy {
         name: policy::KEEP_DISK_ADVICE,
@@ -195,7 +216,7 @@ pub(super) fn keep_disk_advice() -> GuardPolicy {
             ),
         ],
         checks: &[Check {
-            what: "Setting `Retain` on a retained PersistentVolume whose own policy is `Delete`, or \
+            what: "Changing the metadata of a retained PersistentVolume whose own policy is `Delete`, or \
                  removing its `claimRef`",
             who: "everyone, with a warning",
             allow: "variables.isOperator || !variables.reverts || !variables.mayMeanToKeep",

@@ -48,10 +48,11 @@ async fn a_moved_disk_keeps_its_files_and_every_other_disk_leaves_the_bin() {
     in_files(&stage, "acme", "for n in $(seq 20); do echo $n > /files/file-$n; done");
     let expect_files = || assert_eq!(in_files(&stage, "acme", "cat /files/file-* | wc -l"), "20");
 
-    step("the usual way to keep a disk is answered with keep-disk");
+    step("the usual way to keep a disk is refused, and answered with keep-disk");
     let retain = r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}"#;
-    let patched = stage.admin.kubectl(&format!("patch pv {} -p {retain}", old.0));
-    assert!(patched.ok && patched.err.contains("keep-disk="), "{patched:?}");
+    stage.admin.kubectl(&format!("patch pv {} -p {retain}", old.0)).expect_denied(&["keep-disk="]);
+    let labelled = stage.admin.kubectl(&format!("label pv {} team=shop", old.0));
+    assert!(labelled.ok && labelled.err.contains("keep-disk="), "{labelled:?}");
     stage.delete_files("acme");
     stage.admin.kubectl(&format!("delete pv {}", old.0)).expect_denied(&["keep-disk="]);
     move_disk(&stage, &old.0);
