@@ -11,7 +11,7 @@ use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::disks::users::ClaimUsers;
-use crate::cluster::objects::disks::warnings::means_lost;
+use crate::cluster::objects::disks::warnings::says_not_found;
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
     BackupStatus, ConditionStatus, ConditionType, Conditions, Consistency, HookState, Reason,
@@ -129,7 +129,7 @@ pub fn next(
         error.filter(|it| !is_transient(it)).or(last).filter(|_| new.state != SnapshotState::Ready);
     let data = facts.site.as_ref().and_then(|site| site.spec.data.clone()).unwrap_or_default();
     let is_lost =
-        new.state == SnapshotState::Pending && new.message.as_deref().is_some_and(means_lost);
+        new.state == SnapshotState::Pending && new.message.as_deref().is_some_and(says_not_found);
     let timeout = data.snapshot_timeout().min(if is_lost { LOST_DISK_SECONDS } else { i64::MAX });
     if new.state != SnapshotState::Ready
         && old.start_time.is_some_and(|it| now.seconds_since(it) >= timeout)

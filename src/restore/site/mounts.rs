@@ -6,7 +6,8 @@ use serde_json::Value;
 use super::attempt::{AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use crate::cluster::objects::disks::users::{ClaimUsers, is_mounted};
-use crate::cluster::objects::disks::warnings::{lost_disk, means_lost};
+use crate::cluster::objects::disks::warnings::lost_disk;
+use crate::kinds::format::site_argument;
 use crate::kinds::{ClaimResult, Reason};
 use crate::restore::archive::plan::Plan;
 use crate::restore::job::Job;
@@ -59,8 +60,8 @@ impl RestoreContext {
         Ok(())
     }
 
-    /// Ends the wait if a driver cannot find a disk. If that proves its loss, a restore from a backup begins
-    /// again, and treats the volume as missing.
+    /// Ends the wait if a driver cannot find a disk. If the disk then counts as lost, a restore from a backup
+    /// begins again, and treats the volume as missing.
     pub async fn check_disks(
         &self,
         job: &Job,
@@ -106,14 +107,16 @@ impl RestoreContext {
             return Ok(None);
         };
 
-        let verdict = if means_lost(&why) {
-            "its disk is lost"
-        } else {
-            "it keeps its disk, which may be healthy, but the driver reports"
-        };
         let rollback = self.provider(job).rollback_for(claim, volume).await;
-        let advice = rollback
-            .map(|it| format!(". To give that disk up for the older data of a backup, run `{it}`"));
-        Ok(Some(format!("{verdict}: {why}{}", advice.unwrap_or_default())))
+        let advice = match rollback {
+            Some(command) => format!("the older data of a backup, run `{command}`"),
+            None => format!(
+                "an empty one, run `kubectl reprieve rollback {} --claim {claim} --accept-data-loss`",
+                site_argument(&job.site.id)
+            ),
+        };
+        Ok(Some(format!(
+            "it keeps its disk, which may be healthy, but the driver reports: {why}. To give that disk up for {advice}"
+        )))
     }
 }

@@ -204,8 +204,14 @@ impl Provider<'_> {
         let own = facts.wanted.volume.clone().unwrap_or_default();
         let binding = match chosen.source {
             Source::Existing | Source::Primary(_) | Source::Empty => Ok(Binding::Empty),
-            Source::Original => Ok(existing(own)),
-            Source::Later(name) => Ok(Binding::Released(name)),
+            Source::Original => {
+                Box::pin(self.check_directory(facts, &own)).await?;
+                Ok(existing(own))
+            }
+            Source::Later(name) => {
+                Box::pin(self.check_directory(facts, &name)).await?;
+                Ok(Binding::Released(name))
+            }
             Source::Reserved(name) => Ok(Binding::Volume(name)),
             Source::Reattach => self.reattach(facts).await?.map(|is_mounted| {
                 result.unconfirmed = !is_mounted;

@@ -1,18 +1,19 @@
-//! Tests the retained volumes that running workloads are about to get, and finds the backup of a lost one.
+//! Tests the retained volumes that workloads are about to get, and finds the backup of a lost one.
 
 use serde_json::{Value, json};
 
-use super::facts::{Facts, Stop, Wanted};
+use super::facts::{Facts, Operation, Stop, Wanted};
 use super::mount_test::MountTest;
 use super::provider::Provider;
 use crate::cluster::objects::disks::users::is_mounted;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
-use crate::cluster::objects::disks::warnings::{means_lost, says_not_found, volume_warnings};
+use crate::cluster::objects::disks::warnings::{says_not_found, volume_warnings};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::untyped;
 use crate::data::volumes;
-use crate::kinds::{Time, names};
+use crate::kinds::format::site_argument;
+use crate::kinds::{DataSource, Reason, Time, names};
 use crate::restore::gate::facts::DeadDisk;
 use crate::store::CatalogueEntry;
 
@@ -79,9 +80,14 @@ impl Provider<'_> {
         }
 
         if probe == Probe::Mount && self.movers.is_some() {
-            let wanted =
-                Wanted { claim: claim.to_owned(), target: claim.to_owned(), ..Wanted::default() };
-            let facts = Facts::new(wanted, &[], self.site_id, self.ctx.now());
+            let wanted = Wanted {
+                claim: claim.to_owned(),
+                target: claim.to_owned(),
+                volume: Some(volume.name.clone()),
+                ..Wanted::default()
+            };
+            let entry = self.copy_of_directory(claim, &volume).await;
+            let facts = Facts::new(wanted, entry.as_slice(), self.site_id, self.ctx.now());
             match self.test_mount(&facts, live).await? {
                 MountTest::Failed(why) => return Ok(Some(why)),
                 MountTest::Impossible => {}
@@ -94,16 +100,58 @@ impl Provider<'_> {
             }
         }
 
-        // An event outlives its cause, so a doubtful one counts only if no mover can test the disk.
-        let counts = if self.movers.is_some() { means_lost } else { says_not_found };
-        Ok(volume_warnings(client, split_claim(claim).0)
-            .await
-            .about_volume(&volume.name)
-            .filter(|it| counts(it)))
+        // An event outlives its cause, so it counts only if no mover can test the disk.
+        if self.movers.is_some() {
+            return Ok(None);
+        }
+        let warnings = volume_warnings(client, split_claim(claim).0).await;
+        Ok(warnings.about_volume(&volume.name).filter(|it| says_not_found(it)))
+    }
+
+    /// Tests a retained directory before a missing PVC gets it.
+    pub(super) async fn check_directory(&self, facts: &Facts, name: &str) -> Result<(), Stop> {
+        let claim = &facts.wanted.claim;
+        let is_demanded = facts.options.from == DataSource::Volume || facts.options.accepts_loss;
+        let is_testable = self.movers.is_some() && !facts.is_unreachable(name);
+        if is_demanded || !is_testable || facts.wanted.operation != Operation::Restore {
+            return Ok(());
+        }
+
+        let mut known = facts.volume.iter().chain(&facts.cluster.others);
+        let Some(volume) = known.find(|it| it.name == name) else { return Ok(()) };
+        if self.copy_of_directory(claim, volume).await.is_some()
+            && let Some(live) = volumes::volume(self.ctx, name).await?
+            && let Some(why) = self.defect(claim, &live, Probe::Mount).await?
+        {
+            let id = site_argument(self.site_id);
+            return Err(Stop::Failed(
+                Reason::DiskMissing,
+                format!(
+                    "its volume {name} has failed a mount test: {why}. For the files of the backup, run \
+                 `kubectl reprieve restore site {id} --from=store`. To use the volume as it is, add --accept-data-loss"
+                ),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the backup that shows that a directory has had files. No driver reports a lost directory: the kubelet
+    /// creates it again, or mounts an empty one.
+    async fn copy_of_directory(&self, claim: &str, volume: &Volume) -> Option<CatalogueEntry> {
+        if volume.driver.is_some() || volume.storage.is_none() || volume.released.is_none() {
+            return None;
+        }
+
+        let entry = self.backup_of(claim, &volume.name).await?;
+        entry.copy_of(claim).is_some_and(|it| it.content.files > 0).then_some(entry)
     }
 
     /// Returns the command that gives a PVC the newest backup of one of its volumes.
     pub(crate) async fn rollback_for(&self, claim: &str, volume: &str) -> Option<String> {
+        Some(self.backup_of(claim, volume).await?.rollback([claim.to_owned()]).to_string())
+    }
+
+    async fn backup_of(&self, claim: &str, volume: &str) -> Option<CatalogueEntry> {
         let has_it = |entry: &CatalogueEntry| {
             entry.has_data_of(claim)
                 && entry
@@ -111,8 +159,6 @@ impl Provider<'_> {
                     .iter()
                     .any(|it| it.volumes.get(claim).is_some_and(|it| it == volume))
         };
-        let entry =
-            self.store.site_catalogue(self.site_id).await.ok()?.newest(has_it).await.ok()??;
-        Some(entry.rollback([claim.to_owned()]).to_string())
+        self.store.site_catalogue(self.site_id).await.ok()?.newest(has_it).await.ok()?
     }
 }

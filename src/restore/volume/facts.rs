@@ -6,7 +6,6 @@ use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::snapshots::SNAPSHOT;
 use crate::cluster::objects::disks::volume::{Volume, policy_before_bin};
 use crate::cluster::objects::disks::volumes::replaced_volumes;
-use crate::cluster::objects::disks::warnings::means_lost;
 use crate::cluster::{Error, describe};
 use crate::data::supply::Supply;
 use crate::kinds::{BackupPurpose, ClaimResult, ClaimSource, DataSource, Reason, Time};
@@ -89,8 +88,8 @@ impl Facts {
             || matches!(self.options.from, DataSource::Snapshot | DataSource::Store);
         // A new cluster has only a record of the disk.
         let is_recorded = live.restored.iter().any(|it| it.source == ClaimSource::Reattached);
-        if let Some(why) =
-            live.disk_error.as_ref().filter(|it| means_lost(it) || gives_up || is_recorded)
+        if let Some(why) = live.disk_error.as_ref()
+            && (gives_up || is_recorded)
         {
             return Some(format!("its disk is lost: {why}"));
         }

@@ -11,7 +11,6 @@ use super::provider::{Provider, readable};
 use super::wording::{MAY_BE_NEWER, storage_of, unmountable};
 use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::disks::warnings::means_lost;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
@@ -96,10 +95,7 @@ impl Provider<'_> {
             manifest["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
                 json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_UNMOUNTABLE] = json!(why);
-            if !means_lost(why) {
-                manifest["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK] =
-                    json!(MAY_BE_NEWER);
-            }
+            manifest["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK] = json!(MAY_BE_NEWER);
         } else if test == MountTest::Passed {
             manifest["metadata"]["annotations"][names::ANNOTATION_MOUNTED] = json!(self.ctx.now());
         }

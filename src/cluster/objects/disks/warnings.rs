@@ -26,24 +26,10 @@ pub async fn volume_warnings(client: &Client, namespace: &str) -> VolumeWarnings
     VolumeWarnings(events)
 }
 
-/// The answers that a driver gives only if its storage system has no such disk. Each has the status and a part of the text.
-const LOST: [(&str, &str); 3] = [
-    // `ControllerPublishVolume` of the driver for Persistent Disks, after the cloud's `notFound` for the disk.
-    ("NotFound", "Could not find disk"),
-    // The driver for EBS passes this code of EC2 on. Its own `NotFound` can mean the instance.
-    ("Internal", "InvalidVolume.NotFound"),
-    // The sandbox's driver, in `tools/csi/storage.go`.
-    ("NotFound", "does not exist in the storage system"),
-];
-
-/// Whether a driver's answer proves that a disk does not exist.
-pub fn means_lost(warning: &str) -> bool {
-    LOST.iter().any(|(status, text)| warning.contains(status) && warning.contains(text))
-}
-
-/// Drivers also answer so for a vanished node, a refused permission and an outage of their own API.
+/// Whether a driver cannot find a disk. That proves no loss: drivers also answer so for a vanished node, a refused
+/// permission and an outage of their own API. The one for EBS passes EC2's code on, even if it concerns another volume.
 pub fn says_not_found(warning: &str) -> bool {
-    warning.contains("code = NotFound") || means_lost(warning)
+    warning.contains("code = NotFound") || warning.contains("InvalidVolume.NotFound")
 }
 
 /// Returns the driver's error if it cannot find the disk of a PVC, and a Pod is still waiting for it.
@@ -83,28 +69,5 @@ impl VolumeWarnings {
                 || volume.is_some_and(|volume| message.contains(&format!("\"{volume}\"")))
         };
         self.0.iter().rfind(concerns)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_answer_about_the_disk_itself_means_that_it_is_lost() {
-        for (answer, is_lost) in [
-            ("NotFound desc = Volume \"vol-1\" not found", false),
-            ("NotFound desc = Volume not found, failed with error: 403 AuthorizationFailed", false),
-            ("NotFound desc = Could not find instance node-1", false),
-            ("NotFound desc = Could not find disk pvc-1", true),
-            ("Internal desc = Could not attach volume: InvalidVolume.NotFound", true),
-        ] {
-            let warning = format!("rpc error: code = {answer}");
-            assert_eq!(
-                (says_not_found(&warning), means_lost(&warning)),
-                (true, is_lost),
-                "{answer}"
-            );
-        }
     }
 }

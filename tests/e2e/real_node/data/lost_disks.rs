@@ -26,7 +26,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all data"]
-async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
+async fn only_a_user_gives_up_a_lost_disk() {
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     for (site, store) in [("copied", true), ("plain", false)] {
         stage.create_site(site, &json!({"data": {"store": store}}));
@@ -41,20 +41,21 @@ async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
     let report = stage.restorer.expect_line(
         "restore site site-copied site-plain --yes",
         3,
-        &["1 of 2 sites verified", "plain/files: its disk is lost"],
+        &["0 of 2 sites verified", "which may be healthy", "does not exist in the storage system"],
     );
+    assert_eq!(stage.stored("volumes"), [].into(), "no copy has replaced a disk");
+    let commands = printed_commands(&report);
+    let rollback_of = |site: &str| commands.iter().find(|it| it.contains(site)).expect(&report);
+    stage.restorer.expect_line(rollback_of("copied"), 0, &[]);
     assert_eq!(in_files(&stage, "copied", "cat /files/text"), "copied");
-    assert_eq!(
-        stage.admin.get("site plain")["status"]["missingVolumes"][0]["claim"],
-        "plain/files",
-        "{report}"
-    );
 
-    let accept = "restore site site-plain --accept-data-loss";
-    stage.restorer.expect_line(&format!("{accept} --dry-run"), 0, &["empty volume"]);
-    stage.restorer.expect_line(accept, 0, &["Empty"]);
+    stage.restorer.expect_line(rollback_of("plain"), 0, &[]);
     assert_eq!(in_files(&stage, "plain", "test ! -e /files/text && echo new > /files/text"), "");
-    stage.restorer.expect_line(accept, 0, &["verified"]);
+    stage.restorer.expect_line(
+        "restore site site-plain --accept-data-loss",
+        3,
+        &["nothing was changed"],
+    );
     assert_eq!(in_files(&stage, "plain", "cat /files/text"), "new");
 }
 
@@ -188,7 +189,7 @@ async fn no_workload_stops_for_a_dead_disk_and_no_doubt_replaces_a_healthy_one()
     let volume = stage.volume_of("acme", "files");
     let pod = || stage.admin.get("pods -n acme")["items"][0]["metadata"].take();
 
-    step("a Pod waits, and its event has the answer that EBS gives for a vanished instance");
+    step("a Pod waits, and its event has the answer that EBS gives if another volume is missing");
     stage.admin.kubectl(r#"patch deployment/files -n acme -p {"spec":{"strategy":{"type":"Recreate","rollingUpdate":null},"template":{"spec":{"nodeSelector":{"back":"yes"}}}}}"#).expect_ok();
     stage.admin.wait_until("pods -n acme", "a waiting Pod", |it| {
         it["items"][1].is_null() && it["items"][0]["status"]["phase"] == "Pending"
@@ -198,14 +199,14 @@ async fn no_workload_stops_for_a_dead_disk_and_no_doubt_replaces_a_healthy_one()
     "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedAttachVolume",
     "metadata": {"name": "attach", "namespace": "acme"},
     "involvedObject": {"kind": "Pod", "namespace": "acme", "name": waiting["name"], "uid": waiting["uid"]},
-    "message": format!("Attach failed for volume {:?}: rpc error: code = NotFound desc = Volume not found", volume.0),
+    "message": format!("Attach failed for volume {:?}: rpc error: code = Internal desc = InvalidVolume.NotFound: vol-other", volume.0),
 })).expect_ok();
     stage.admin.kubectl("delete configmap settings -n acme").expect_ok();
     for _ in 0..2 {
         stage.restorer.expect_line(
             "restore site site-acme --yes",
             3,
-            &["Volume not found", "reprieve rollback"],
+            &["vol-other", "reprieve rollback"],
         );
     }
     stage.admin.kubectl("get configmap settings -n acme").expect_ok();
@@ -230,4 +231,35 @@ async fn no_workload_stops_for_a_dead_disk_and_no_doubt_replaces_a_healthy_one()
 
     stage.restorer.expect_line(&printed_commands(&refusal)[0], 0, &[]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "copied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn an_undo_gives_no_tenant_a_directory_that_has_lost_its_files() {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    stage.use_local_path();
+    let sites = ["wiped", "intact"];
+    for site in sites {
+        stage.create_site(site, &json!({"data": {"store": true, "snapshots": false}}));
+        create_files(&stage, site, "local-path", "copied");
+        stage.back_up(site, site);
+        stage.wait_for_bin(site);
+        in_files(&stage, site, "echo newer > /files/text");
+    }
+
+    let since = chrono::Utc::now().format("%FT%TZ");
+    in_files(&stage, "wiped", "rm /files/text");
+    for site in sites {
+        stage.admin.kubectl(&format!("delete deployment,pvc files -n {site}")).expect_ok();
+    }
+
+    let undo = |site| format!("undo --since={since} --site={site} --yes");
+    stage.restorer.expect_line(&undo("intact"), 0, &[]);
+    assert_eq!(in_files(&stage, "intact", "cat /files/text"), "newer");
+
+    let refusal = stage.restorer.expect_line(&undo("wiped"), 3, &["it is empty"]);
+    let commands = printed_commands(&refusal);
+    let restore = commands.iter().find(|it| it.contains("--from=store")).expect(&refusal);
+    stage.restorer.expect_line(restore, 0, &[]);
+    assert_eq!(in_files(&stage, "wiped", "cat /files/text"), "copied");
 }

@@ -335,7 +335,11 @@ impl System for Node {
         line.extend(request.at.map(|at| format!(" --at={at}")));
         eprintln!("{} {line}", chrono::Utc::now().format("%T"));
         let args: Vec<&str> = line.split(' ').chain(["-o=json"]).collect();
-        let output = self.stage().restorer.output(&args);
+        let mut output = self.stage().restorer.output(&args);
+        // Nothing shows whether the tenant has emptied its directory, so a restore asks.
+        if String::from_utf8_lossy(&output.stdout).contains("To use the volume as it is") {
+            output = self.stage().restorer.output(&[&args[..], &["--accept-data-loss"]].concat());
+        }
         let mut printed: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let is_verified = match printed["metadata"]["name"].as_str().filter(|_| !is_dry_run) {
             Some(name) => {
