@@ -111,3 +111,21 @@ fn the_state_in_the_cluster_is_read_whole() {
     assert_eq!(coverage.policies["default"].seconds, 604_800);
     assert_eq!(json!(coverage), read("coverage.json"));
 }
+
+#[test]
+fn an_entry_of_the_disk_ledger_keeps_every_field() {
+    let snapshot = json!({"claim": "acme/data", "content": "c", "driver": "d", "handle": "s"});
+    let stored = json!({
+        "format": "reprieve.dev/disks/v1", "cluster": "a", "store": "sha256:0",
+        "time": "2027-01-09T00:00:00Z", "isTakenOver": true,
+        "disks": [
+            {"requested": {"backupUid": "b", "claim": "acme/data", "volumeHandle": "v"}},
+            {"snapshot": snapshot},
+            {"copy": {"kind": "PersistentVolume"}},
+            {"volume": {"manifest": {"kind": "PersistentVolume"}, "isShared": true}},
+        ],
+    });
+
+    let entry: reprieve::store::disks::DiskEntry = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(json!(entry), stored);
+}

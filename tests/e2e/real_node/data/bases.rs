@@ -11,6 +11,7 @@ use crate::plugin::PluginUser;
 use crate::real_node::clusters::QUICK_TAKEOVER;
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::create_files;
+use crate::support::files::paths_below;
 use crate::support::user::{expect_condition, grant, steps};
 
 /// Returns the kinds of the snapshots that the storage system has of a volume.
@@ -112,7 +113,14 @@ async fn a_nightly_volume_needs_twenty_writes() {
     // One good night is enough, because a slow step reports its progress, and the Site's status
     // settles only after its first backup.
     for night in 1..=MAX_NIGHTS {
+        let entries = || BTreeSet::from_iter(paths_below(&stage.bucket().join("disks/site-acme")));
+        let before = entries();
         let writes = back_up(&format!("night-{night}"));
+        assert_eq!(
+            entries().difference(&before).count(),
+            2,
+            "the files that the disk ledger has gained"
+        );
         eprintln!("night {night}, {} writes: {writes:?}", writes.len());
         if writes.len() <= 20 {
             return;
