@@ -7,8 +7,9 @@ use crate::support::cluster::TestCluster;
 use crate::support::expiry::Housekeeper;
 use crate::support::user::expect;
 use chrono::{TimeDelta, Utc};
-use reprieve::kinds::{Time, names};
+use reprieve::kinds::{BackupPurpose, Time, names};
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
+use reprieve::store::CatalogueEntry;
 use serde_json::{Value, json};
 
 /// Volumes of purged Sites, originally Delete, Retain and Delete. The last one is annotated to stay
@@ -79,12 +80,16 @@ pub async fn release_is_announced_then_applied(stage: &TestCluster) {
 
     // Inject conflicts, as if a user had just extended each Backup's keepUntilTime.
     let archives = async || later.store.site_archives("sites/site-1").await.expect("the store");
-    let before = archives().await.listing.entries;
+    // A slow run also has a backup on change, which may expire without a Backup object.
+    let of_purge = |entry: &CatalogueEntry| entry.purpose == BackupPurpose::BeforeDeletion;
+    let mut before = archives().await.listing.entries;
+    before.retain(of_purge);
     later.proxy.add(Rule::new(Fault::Answer(409)).verb(Verb::Delete).resource("backups"));
     later.run_after_days(40).await;
     later.proxy.clear();
     assert!(later.ctx.metrics.expiry_failures.get() > 0);
-    let after = archives().await;
+    let mut after = archives().await;
+    after.listing.entries.retain(of_purge);
     assert_eq!((after.listing.entries, after.expired), (before, vec![]));
 
     // The Backups expire 31 days after the purge: 30 days and a margin of one day.
