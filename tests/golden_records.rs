@@ -119,7 +119,7 @@ fn an_entry_of_the_disk_ledger_keeps_every_field() {
         "format": "reprieve.dev/disks/v1", "cluster": "a", "store": "sha256:0",
         "time": "2027-01-09T00:00:00Z", "isTakenOver": true,
         "disks": [
-            {"requested": {"backupUid": "b", "claim": "acme/data", "volumeHandle": "v"}},
+            {"requested": {"volumeHandle": "v"}},
             {"snapshot": snapshot},
             {"copy": {"kind": "PersistentVolume"}},
             {"volume": {"manifest": {"kind": "PersistentVolume"}, "isShared": true}},

@@ -3,19 +3,15 @@
 use serde_json::{Value, json};
 
 use super::job::{Direction, Transfer};
-use super::volumes::claim_of;
 use crate::cluster::{Context, Error, Result};
-use crate::snapshots::api;
-use crate::snapshots::objects::catalogued;
+use crate::store::Store;
 use crate::store::disks::{Disk, DiskEntry, DiskFile, manifest_of};
-use crate::store::{CataloguedSnapshot, Store};
 
-/// Records a clone together with its snapshot, or a volume that is about to be filled.
+/// Records a clone, or a volume that is about to be filled.
 pub async fn record(ctx: &Context, store: &Store, transfer: &Transfer, live: &Value) -> Result<()> {
     let manifest = manifest_of(live.clone());
     let disks = if transfer.direction == Direction::Backup {
-        let snapshot = snapshot_of(ctx, transfer).await?.map(Disk::Snapshot);
-        snapshot.into_iter().chain([Disk::Copy(manifest)]).collect()
+        vec![Disk::Copy(manifest)]
     } else if store.check_writable().is_ok() {
         vec![Disk::Volume { manifest, is_shared: false }]
     } else {
@@ -34,13 +30,4 @@ pub async fn record(ctx: &Context, store: &Store, transfer: &Transfer, live: &Va
         recorded => recorded?,
     }
     Ok(())
-}
-
-async fn snapshot_of(ctx: &Context, transfer: &Transfer) -> Result<Option<CataloguedSnapshot>> {
-    let name = transfer.owner.snapshot_name(&claim_of(&transfer.name()));
-    let staged = api::content(&ctx.client, &name).await?;
-    let backup_uid = Some(transfer.owner.uid.clone());
-
-    let snapshot = staged.and_then(|it| catalogued(&transfer.subject, &it));
-    Ok(snapshot.map(|it| CataloguedSnapshot { backup_uid, ..it }))
 }

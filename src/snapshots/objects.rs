@@ -126,7 +126,12 @@ fn add_finalizer_for_mover(metadata: &mut Value, claim: &str, finalizer: &str) {
 
 /// Describes a ready content for the catalogue. Returns `None` if it is not ready.
 pub fn catalogued(claim: &str, live: &Value) -> Option<CataloguedSnapshot> {
-    let content = Some(Content::of(live)).filter(|content| content.ready)?;
+    taken(claim, live).filter(|_| Content::of(live).ready)
+}
+
+/// Describes a content that has a handle, even if its snapshot is still being uploaded.
+pub fn taken(claim: &str, live: &Value) -> Option<CataloguedSnapshot> {
+    let content = Content::of(live);
     let annotations = live["metadata"]["annotations"].as_object().into_iter().flatten();
     let annotations = annotations.filter(|(key, _)| key.starts_with(SECRET_ANNOTATIONS));
     Some(CataloguedSnapshot {

@@ -56,7 +56,7 @@ pub async fn apply(
     Ok(obsolete)
 }
 
-async fn record(store: &Store, site: &str, entry: &DiskEntry) -> Result<()> {
+pub async fn record(store: &Store, site: &str, entry: &DiskEntry) -> Result<()> {
     store.record_disks(&DiskFile::of_entry(site, entry), entry).await.map_err(failed)
 }
 

@@ -4,16 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::facts::{Facts, State};
+use super::facts::{Facts, Live, State};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::kinds::Time;
 use crate::kinds::names::DATA_NAMESPACE;
-use crate::store::CataloguedSnapshot;
-use crate::store::disks::{Disk, DiskEntry};
-
-/// How long a request for a snapshot may wait for its content.
-const REQUEST_SECONDS: i64 = 86_400;
+use crate::store::disks::{Disk, DiskEntry, DiskFile};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -35,34 +32,14 @@ pub fn decide(facts: &Facts<'_>) -> Vec<Vec<Step>> {
     facts.entries.iter().map(|(_, entry)| steps(entry)).collect()
 }
 
-/// Whether the decision depends on the snapshots that the Site's backups name.
-pub fn needs_catalogue(facts: &Facts<'_>) -> bool {
-    disks(facts).any(|(entry, disk)| match disk {
-        Disk::Requested { .. } => !is_answered(facts, entry, disk),
-        Disk::Snapshot(_) => facts.live.is_foreign(entry),
-        Disk::Copy(_) | Disk::Volume { .. } => false,
-    })
-}
-
 fn disks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = (&'a DiskEntry, &'a Disk)> {
     facts.entries.iter().flat_map(|(_, entry)| entry.disks.iter().map(move |disk| (entry, disk)))
 }
 
-/// Whether the handle of a requested snapshot is known. A Backup that took it again knows only the last one.
-fn is_answered(facts: &Facts<'_>, entry: &DiskEntry, request: &Disk) -> bool {
-    let Disk::Requested { backup_uid, claim, .. } = request else { return false };
-    let answers =
-        |it: &CataloguedSnapshot| it.backup_uid.as_ref() == Some(backup_uid) && it.claim == *claim;
-    let is_recorded = disks(facts).any(|(_, it)| matches!(it, Disk::Snapshot(it) if answers(it)));
-    let is_repeated = disks(facts).any(|(other, it)| it == request && other.time > entry.time);
-
-    (is_recorded || facts.catalogued.iter().any(answers)) && !is_repeated
-}
-
 /// Returns the PersistentVolume of this cluster that has the name and the storage of a recorded one.
-fn live_volume<'a>(facts: &'a Facts<'_>, manifest: &Value) -> Option<&'a Volume> {
+fn live_volume<'a>(live: &'a Live, manifest: &Value) -> Option<&'a Volume> {
     let recorded = Volume::of(manifest);
-    facts.live.volumes.get(&recorded.name).filter(|it| it.storage == recorded.storage)
+    live.volumes.get(&recorded.name).filter(|it| it.storage == recorded.storage)
 }
 
 fn forget_if(is_obsolete: bool) -> Step {
@@ -78,20 +55,17 @@ fn of_this_cluster(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> Step {
     };
 
     forget_if(match disk {
-        Disk::Requested { backup_uid, .. } => {
-            let is_over = live.now.seconds_since(entry.time) > REQUEST_SECONDS;
-            is_answered(facts, entry, disk) || is_over && !live.owners.contains(backup_uid)
-        }
+        Disk::Requested { volume_handle } => !live.sources.contains(volume_handle),
         Disk::Snapshot(it) => !entry.is_taken_over && !live.snapshots.contains(&it.handle),
         Disk::Copy(manifest) | Disk::Volume { manifest, .. } => {
-            live_volume(facts, manifest).map_or(!entry.is_taken_over, is_handed_over)
+            live_volume(facts.live, manifest).map_or(!entry.is_taken_over, is_handed_over)
         }
     })
 }
 
 fn of_other_cluster(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> Step {
     let manifest = match disk {
-        Disk::Requested { .. } => return forget_if(is_answered(facts, entry, disk)),
+        Disk::Requested { .. } => return Step::Keep,
         Disk::Snapshot(it) if facts.catalogued.iter().any(|known| known.handle == it.handle) => {
             return Step::Forget;
         }
@@ -100,7 +74,7 @@ fn of_other_cluster(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> Step {
     };
 
     let (entry, disk, manifest) = most_cautious(facts, manifest).unwrap_or((entry, disk, manifest));
-    let Some(live) = live_volume(facts, manifest) else {
+    let Some(live) = live_volume(facts.live, manifest) else {
         return take_over_if_allowed(facts, entry, disk);
     };
 
@@ -159,7 +133,7 @@ fn take_over_if_allowed(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> St
 
     let has_own_storage = |manifest: &Value| {
         let is_name_taken = facts.live.volumes.contains_key(&Volume::of(manifest).name)
-            && live_volume(facts, manifest).is_none();
+            && live_volume(facts.live, manifest).is_none();
         !is_name_taken && facts.live.disks.shared_with(manifest).is_none()
     };
     let is_allowed = match disk {
@@ -187,6 +161,49 @@ fn take_over_if_allowed(facts: &Facts<'_>, entry: &DiskEntry, disk: &Disk) -> St
     if is_allowed { Step::TakeOver(Box::new(disk.clone())) } else { Step::Keep }
 }
 
+/// Returns entries that belong to no cluster, each with its Site, for the disks whose objects have vanished.
+///
+/// Nobody can delete a retained volume while no operator runs. A snapshot whose Backup is newer than `newest_backup`
+/// shows that the cluster has gone back in time.
+pub fn vanished(
+    live: &Live,
+    entries: &[(DiskFile, DiskEntry)],
+    newest_backup: Option<Time>,
+) -> Vec<(String, DiskEntry)> {
+    let own = || entries.iter().filter(|(_, it)| !it.is_taken_over);
+    let is_later = |entry: &DiskEntry| Some(entry.time) > newest_backup;
+    let is_gone = |disk: &Disk| match disk {
+        Disk::Requested { .. } => true,
+        Disk::Snapshot(it) => !live.snapshots.contains(&it.handle),
+        Disk::Copy(manifest) | Disk::Volume { manifest, .. } => {
+            live_volume(live, manifest).is_none()
+        }
+    };
+    let is_of_backup = |disk: &Disk| matches!(disk, Disk::Snapshot(it) if !it.claim.is_empty());
+    let was_rolled_back = own().any(|(_, it)| {
+        is_later(it) && it.disks.iter().any(|disk| is_of_backup(disk) && is_gone(disk))
+    });
+
+    let mut all = vec![];
+    for (file, entry) in own() {
+        for disk in entry.disks.iter().filter(|it| is_gone(it)) {
+            let mut orphan = entry.with(vec![disk.clone()]);
+            orphan.cluster.clear();
+            let has_vanished = match disk {
+                Disk::Requested { .. } => was_rolled_back,
+                Disk::Snapshot(_) | Disk::Copy(_) => was_rolled_back && is_later(entry),
+                Disk::Volume { manifest, .. } => {
+                    // An administrator may have moved it, so it is only named.
+                    orphan.store.clear();
+                    !Volume::of(manifest).holders.is_empty() || was_rolled_back && is_later(entry)
+                }
+            };
+            all.extend(has_vanished.then(|| (file.site.clone(), orphan)));
+        }
+    }
+    all
+}
+
 /// Describes the disks of other clusters for an erasure record, each once.
 pub fn describe<'a>(entries: impl Iterator<Item = &'a DiskEntry>) -> Vec<String> {
     let mut lines = BTreeSet::new();
@@ -195,22 +212,21 @@ pub fn describe<'a>(entries: impl Iterator<Item = &'a DiskEntry>) -> Vec<String>
             true => "unless the driver of this cluster could reach and delete it",
             false => "if it still exists",
         };
-        lines.extend(entry.disks.iter().map(|disk| format!("{}, {fate}", name(entry, disk))));
+        lines.extend(entry.disks.iter().map(|disk| format!("{}, {fate}", name(disk))));
     }
     lines.into_iter().collect()
 }
 
-fn name(entry: &DiskEntry, disk: &Disk) -> String {
+fn name(disk: &Disk) -> String {
     match disk {
-        Disk::Requested { volume_handle, .. } => format!(
-            "a snapshot of the volume {volume_handle} that another cluster requested at {}, with its clone",
-            entry.time
+        Disk::Requested { volume_handle } => format!(
+            "a snapshot of the volume {volume_handle} or its clone that was being created when its cluster was lost"
         ),
         Disk::Snapshot(it) => format!("the snapshot {} of the driver {}", it.handle, it.driver),
         Disk::Copy(manifest) | Disk::Volume { manifest, .. } => {
             let Volume { name, storage, .. } = Volume::of(manifest);
             let storage = storage.unwrap_or_else(|| "storage".to_owned());
-            format!("{storage}, which was PersistentVolume {name} in another cluster")
+            format!("{storage}, which was PersistentVolume {name}")
         }
     }
 }

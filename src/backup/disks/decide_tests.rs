@@ -3,10 +3,10 @@ use std::collections::{HashMap, HashSet};
 use serde_json::json;
 
 use super::*;
-use crate::backup::disks::facts::{Live, Tenant};
+use crate::backup::disks::facts::Tenant;
 use crate::cluster::objects::disks::identity::Disks;
-use crate::kinds::{SiteHistory, Time, names};
-use crate::store::disks::DiskFile;
+use crate::kinds::{SiteHistory, names};
+use crate::store::CataloguedSnapshot;
 
 fn at(seconds: i64) -> Time {
     Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(1_800_000_000 + seconds)
@@ -38,11 +38,7 @@ fn snapshot() -> CataloguedSnapshot {
 }
 
 fn request() -> Disk {
-    Disk::Requested {
-        backup_uid: "b".into(),
-        claim: "acme/data".into(),
-        volume_handle: "disk".into(),
-    }
+    Disk::Requested { volume_handle: "disk".into() }
 }
 
 fn live(volumes: &[Value]) -> Live {
@@ -50,11 +46,11 @@ fn live(volumes: &[Value]) -> Live {
     Live {
         cluster: "new".into(),
         store: "original".into(),
-        now: at(100),
+
         volumes: HashMap::from_iter(by_name),
         disks: Disks::of(volumes),
         snapshots: HashSet::new(),
-        owners: HashSet::new(),
+        sources: HashSet::new(),
     }
 }
 
@@ -151,19 +147,36 @@ fn of_two_entries_for_one_volume_the_cautious_one_applies() {
 }
 
 #[test]
-fn a_request_stays_until_its_snapshot_is_known() {
-    let live = live(&[]);
-    let of_lost_cluster = |disks: &[Disk]| steps(&facts(&live, "old", State::Active, disks));
-    let taken = Disk::Snapshot(snapshot());
-    assert_eq!(of_lost_cluster(&[request()]), ["keep"]);
-    assert_eq!(of_lost_cluster(&[request(), taken.clone()]), ["forget", "take"]);
-    assert_eq!(of_lost_cluster(&[request(), request(), taken]), ["keep", "forget", "take"]);
-
-    let tomorrow = Live { now: at(90_000), ..self::live(&[]) };
-    let with_content = Live { now: at(90_000), owners: ["b".to_owned()].into(), ..self::live(&[]) };
-    for (live, step) in [(&live, "keep"), (&tomorrow, "forget"), (&with_content, "keep")] {
-        assert_eq!(steps(&facts(live, "new", State::Active, &[request()])), [step]);
+fn a_request_stays_as_long_as_its_volume_and_for_good_after_a_loss() {
+    let (without, with) = (live(&[]), Live { sources: ["disk".to_owned()].into(), ..live(&[]) });
+    for (live, cluster, step) in
+        [(&with, "new", "keep"), (&without, "new", "forget"), (&without, "old", "keep")]
+    {
+        assert_eq!(steps(&facts(live, cluster, State::Active, &[request()])), [step]);
     }
+}
+
+#[test]
+fn disks_that_vanish_with_a_rollback_of_etcd_stay_in_the_ledger() {
+    let mut retained = manifest("pv", "Released");
+    retained["metadata"]["annotations"] =
+        json!({ (names::ANNOTATION_FORMER): r#"{"uid":"pv","requests":["bin"]}"# });
+    let disks = [
+        Disk::Snapshot(snapshot()),
+        Disk::Copy(manifest("clone", "Bound")),
+        request(),
+        Disk::Volume { manifest: retained.clone(), is_shared: false },
+    ];
+    let kept = |live: &Live, newest_backup| {
+        let all =
+            vanished(live, &facts(live, "new", State::Active, &disks).entries, Some(newest_backup));
+        assert!(all.iter().all(|(_, it)| it.cluster.is_empty()));
+        Vec::from_iter(all.into_iter().map(|(_, it)| it.store))
+    };
+
+    assert_eq!(kept(&live(&[]), at(0)), ["original", "original", "original", ""]);
+    assert_eq!(kept(&live(&[]), at(1)), [""]);
+    assert_eq!(kept(&live(&[retained]), at(1)), [""; 0]);
 }
 
 #[test]

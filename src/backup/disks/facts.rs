@@ -15,13 +15,13 @@ pub struct Live {
     pub cluster: String,
     /// The digest of the store's URL.
     pub store: String,
-    pub now: Time,
+
     pub volumes: HashMap<String, Volume>,
     pub disks: Disks,
     /// The handles of the snapshots that have a content.
     pub snapshots: HashSet<String>,
-    /// The UIDs of the Backups and Restores that own a content.
-    pub owners: HashSet<String>,
+    /// The handles of the CSI volumes, and of those that a content was taken of.
+    pub sources: HashSet<String>,
 }
 
 /// The Site that has the ID, or had it last.

@@ -10,12 +10,14 @@ use serde_json::json;
 use tokio::sync::{OnceCell, watch};
 
 use super::observe::failed;
+use super::vanished;
 use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{Context, Loop, Result, Shutdown, repeat};
 use crate::data::volumes;
 use crate::fleet::Fleet;
+use crate::kinds::Time;
 use crate::store::Store;
 use crate::store::disks::{Disk, DiskEntry, DiskFile, manifest_of};
 use crate::store::layout::segment;
@@ -31,7 +33,15 @@ const LIST_MAX_AGE: Duration = Duration::from_secs(3600);
 
 pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
     let changes = fleet.changes();
-    let mirror = Mirror { ctx: ctx.clone(), store, fleet, changes, known: None, pause: MIN_PAUSE };
+    let mirror = Mirror {
+        ctx: ctx.clone(),
+        store,
+        fleet,
+        changes,
+        known: None,
+        pause: MIN_PAUSE,
+        term: Some(ctx.now()),
+    };
     repeat(ctx, mirror, down).await;
 }
 
@@ -43,6 +53,8 @@ struct Mirror {
     /// This cluster's files, and when they were listed.
     known: Option<(HashSet<DiskFile>, Instant)>,
     pause: Duration,
+    /// The start of the leader's term, until the vanished disks are recorded.
+    term: Option<Time>,
 }
 
 /// A volume that belongs in the ledger.
@@ -124,7 +136,7 @@ impl Loop for Mirror {
     const NAME: &str = "disk-ledger";
 
     async fn reconcile(&mut self) -> Result<Duration> {
-        let Self { ctx, store, fleet, known, pause, .. } = self;
+        let Self { ctx, store, fleet, known, pause, term, .. } = self;
         fleet.wait_for_sync().await;
         // Another owner may change the ledger.
         if store.check_writable().is_err() {
@@ -138,6 +150,14 @@ impl Loop for Mirror {
             Some(known) => known,
             none => {
                 let files = store.disk_files(None).await.map_err(failed)?;
+                if let Some(start) = *term {
+                    let current = wanted(fleet, cluster, &store.url_digest());
+                    let others =
+                        files.iter().filter(|it| it.is_of(cluster) && !current.contains_key(it));
+                    vanished::keep(ctx, store, others.cloned().collect(), start).await?;
+                    *term = None;
+                }
+
                 let own = files.into_iter().filter(|it| it.is_state_in(cluster)).collect();
                 none.insert((own, Instant::now()))
             }

@@ -8,6 +8,7 @@ mod facts;
 pub mod mirror;
 mod observe;
 pub mod successor;
+mod vanished;
 
 use futures::{StreamExt as _, stream};
 

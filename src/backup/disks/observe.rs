@@ -9,7 +9,6 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use super::decide::needs_catalogue;
 use super::facts::{Facts, Live, State, Tenant, affinity_of};
 use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::index::visit_all;
@@ -19,7 +18,7 @@ use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::runtime::own_lists::PAGE;
 use crate::cluster::{Context, During, Error, Pages, Result, is_not_found};
-use crate::kinds::{Site, SiteState, names};
+use crate::kinds::{Site, SiteState};
 use crate::snapshots::api;
 use crate::store::disks::{Disk, DiskFile};
 use crate::store::layout::segment;
@@ -49,32 +48,36 @@ struct Successor {
 
 impl Cluster {
     pub async fn read(ctx: &Context, store: &Store) -> Result<Self> {
-        let mut volumes = HashMap::new();
-        let mut disks = Disks::of([]);
-        let note_volume = |live: &Value| {
-            let volume = Volume::of(live);
-            volumes.insert(volume.name.clone(), volume);
-            disks.add(live);
-        };
-        visit_all(&ctx.client, note_volume).await?;
-
-        let mut snapshots = HashSet::new();
-        let mut owners = HashSet::new();
-        let note_content = |live: DynamicObject| {
-            snapshots.extend(Content::of(&json!(live)).handle);
-            owners.extend(live.labels().get(names::LABEL_SNAPSHOT_FOR).cloned());
-        };
-        let contents = Api::all_with(ctx.client.clone(), &content_kind().resource);
-        match Pages::of(PAGE).visit(&contents, note_content).await {
-            Err(error) if is_not_found(&error) => {}
-            listed => listed.during("list VolumeSnapshotContents")?,
-        }
-
-        let cluster = ctx.cluster_id().await?;
-        let store = store.url_digest();
-        let live = Live { cluster, store, now: ctx.now(), volumes, disks, snapshots, owners };
-        Ok(Self { live, successor: OnceCell::new() })
+        Ok(Self { live: live(ctx, store).await?, successor: OnceCell::new() })
     }
+}
+
+pub async fn live(ctx: &Context, store: &Store) -> Result<Live> {
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let mut sources = HashSet::new();
+    let mut volumes = HashMap::new();
+    let mut disks = Disks::of([]);
+    let note_volume = |live: &Value| {
+        let volume = Volume::of(live);
+        volumes.insert(volume.name.clone(), volume);
+        sources.extend(text(&live["spec"]["csi"]["volumeHandle"]));
+        disks.add(live);
+    };
+    visit_all(&ctx.client, note_volume).await?;
+
+    let mut snapshots = HashSet::new();
+    let note_content = |live: DynamicObject| {
+        snapshots.extend(Content::of(&json!(live)).handle);
+        sources.extend(text(&live.data["spec"]["source"]["volumeHandle"]));
+    };
+    let contents = Api::all_with(ctx.client.clone(), &content_kind().resource);
+    match Pages::of(PAGE).visit(&contents, note_content).await {
+        Err(error) if is_not_found(&error) => {}
+        listed => listed.during("list VolumeSnapshotContents")?,
+    }
+
+    let cluster = ctx.cluster_id().await?;
+    Ok(Live { cluster, store: store.url_digest(), volumes, disks, snapshots, sources })
 }
 
 impl Successor {
@@ -151,19 +154,17 @@ pub async fn site<'a>(
     let mut facts = Facts { live, entries, catalogued: vec![], tenant: None, reachable: vec![] };
     let Some((file, _)) = facts.entries.first() else { return Ok(facts) };
 
-    if needs_catalogue(&facts) {
-        let mut listing = store.listing(&file.catalogue_directory()).await.map_err(failed)?;
-        if let Some(error) = listing.refused.pop() {
-            return Err(failed(error));
-        }
-        let snapshots = listing.entries.iter().flat_map(CatalogueEntry::own_snapshots);
-        facts.catalogued = snapshots.cloned().collect();
-    }
-
     let foreign = facts.entries.iter().filter(|(_, entry)| live.is_foreign(entry));
     let foreign = Vec::from_iter(foreign.flat_map(|(_, entry)| &entry.disks));
     if !foreign.is_empty() {
         let successor = cluster.successor.get_or_try_init(|| Successor::read(ctx, store)).await?;
+        let mut listing = store.listing(&file.catalogue_directory()).await.map_err(failed)?;
+        if let Some(error) = listing.refused.pop() {
+            return Err(failed(error));
+        }
+
+        facts.catalogued =
+            listing.entries.iter().flat_map(CatalogueEntry::own_snapshots).cloned().collect();
         facts.tenant = successor.tenant(store, file).await?;
         facts.reachable = foreign.into_iter().filter(|it| successor.reaches(it)).cloned().collect();
     }

@@ -5,6 +5,7 @@
 
 pub mod base;
 pub mod decide;
+mod ledger;
 pub mod lifetime;
 pub mod observe;
 pub mod plan;
@@ -25,8 +26,6 @@ use crate::cluster::objects::untyped;
 use crate::cluster::{Context, EventRecord, Result};
 use crate::kinds::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::snapshots::objects::{BEING_DELETED, Owner, catalogued};
-use crate::store::disks::{Disk, DiskEntry, DiskFile};
-use crate::store::layout::segment;
 use crate::store::{CataloguedSnapshot, Store};
 
 pub fn owner(backup: &Backup) -> Owner {
@@ -157,6 +156,11 @@ pub async fn take(
             )
             .await;
         }
+        if let Some(content) = &observed.content
+            && snapshot.handle != old.handle
+        {
+            ledger::record_taken(ctx, store, &facts.backup, &snapshot.claim, content).await?;
+        }
         if snapshot.state == SnapshotState::Ready {
             ctx.metrics.snapshots.inc_by((old.state != SnapshotState::Ready).into());
             let record =
@@ -191,27 +195,6 @@ pub async fn take(
     Ok(Ok(Taken { ready: (ready.len() == new.len()).then_some(ready), finished }))
 }
 
-/// Notes in the disk ledger that a snapshot is about to be requested. Returns why that has failed.
-async fn announce(
-    ctx: &Context,
-    store: &Store,
-    facts: &Facts,
-    snapshot: &SnapshotStatus,
-) -> Result<Option<String>> {
-    let cluster = ctx.cluster_id().await?;
-    let id = status_of(facts).site.and_then(|it| it.id).unwrap_or_default();
-    let request = Disk::Requested {
-        backup_uid: owner(&facts.backup).uid,
-        claim: snapshot.claim.clone(),
-        volume_handle: snapshot.volume_handle.clone(),
-    };
-
-    let time = snapshot.start_time.unwrap_or(ctx.now());
-    let file = DiskFile::of_event(&segment(&id), &cluster, &json!([request, time]));
-    let entry = DiskEntry::new(&cluster, &store.url_digest(), time, vec![request]);
-    Ok(store.record_disks(&file, &entry).await.err().map(|error| error.to_string()))
-}
-
 /// Returns why a VolumeSnapshot cannot be created now, such as an exceeded ResourceQuota.
 async fn perform(
     ctx: &Context,
@@ -224,7 +207,7 @@ async fn perform(
     let (owner, claim) = (owner(&facts.backup), &snapshot.claim);
     match (act, &observed.content) {
         (Act::Create, _) => {
-            if let Some(why) = announce(ctx, store, facts, snapshot).await? {
+            if let Some(why) = ledger::announce(ctx, store, &facts.backup, snapshot).await? {
                 return Ok(Some(why));
             }
             let source = json!({ "persistentVolumeClaimName": split_claim(claim).1 });

@@ -10,6 +10,7 @@ use super::decide::Observed;
 use super::plan::LiveClaim;
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::pages::in_namespaces;
@@ -40,7 +41,8 @@ pub async fn claims(ctx: &Context, facts: &Facts) -> Result<(Vec<LiveClaim>, Opt
         };
         let class = claim["spec"]["storageClassName"].as_str().filter(|_| facts.stores_data);
         let class = api::storage_class(&ctx.client, class.unwrap_or_default()).await?;
-        let shared = class.and_then(|it| it.shares_with_mover());
+        let shared =
+            class.and_then(|it| it.judged_by(&Volume::of(&json!(volume))).shares_with_mover());
         claims.push(LiveClaim { name, claim, volume: json!(volume), shared });
     }
     Ok((claims, api::classes(&ctx.client).await?))

@@ -24,10 +24,8 @@ const EVENT: &str = "event";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Disk {
-    /// A snapshot that is about to be requested. It has no handle yet, and neither has its clone.
+    /// Stands for a snapshot of this volume, or its clone, for which the driver has not returned a handle yet.
     Requested {
-        backup_uid: String,
-        claim: String,
         volume_handle: String,
     },
     Snapshot(CataloguedSnapshot),
@@ -48,7 +46,7 @@ pub struct DiskEntry {
     pub cluster: String,
     /// The digest of the store's URL when the disks were first recorded. It differs in a copy of the store.
     pub store: String,
-    /// When the disks were first recorded.
+    /// When the disks were first recorded, or when the Backup of a snapshot was created.
     pub time: Time,
     /// Whether they are from another cluster. The drivers of this one may then report them as gone although they exist.
     pub is_taken_over: bool,
@@ -133,6 +131,10 @@ impl Store {
     pub async fn record_disks(&self, file: &DiskFile, entry: &DiskEntry) -> Result<(), StoreError> {
         let location = file.location();
         self.create(&Path::from(location.as_str()), self.seal_document(&location, entry)?).await
+    }
+
+    pub async fn has_disk_file(&self, file: &DiskFile) -> Result<bool, StoreError> {
+        Ok(self.get(&Path::from(file.location())).await?.is_some())
     }
 
     /// Lists the entries of one Site ID, or of all, in order.
