@@ -39,6 +39,15 @@ spec:
       - volumesnapshotcontents
       - volumesnapshotcontents/status
       scope: "*"
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - UPDATE
+      resources:
+      - persistentvolumeclaims
+      scope: "*"
   validations:
   - expression: variables.isOperator || request.operation != 'DELETE' || !variables.kept
     message: a retained volume or snapshot cannot be deleted
@@ -103,12 +112,18 @@ spec:
       movers
     messageExpression: "'the operator can delete only the PersistentVolumes that it has created for movers, and ' + variables.what + ' is not one of them' + variables.how"
     reason: Forbidden
+  - expression: "!variables.isClaim || 'kubernetes.io/pvc-protection' in object.metadata.?finalizers.orValue([]) || !has(oldObject.metadata.deletionTimestamp) || !('kubernetes.io/pvc-protection' in oldObject.metadata.?finalizers.orValue([])) || dyn(oldObject).?status.?phase.orValue('') != 'Bound' || !('reprieve.dev/site' in namespaceObject.metadata.?labels.orValue({})) || dyn(oldObject).metadata.uid.split('-')[0] in namespaceObject.metadata.?annotations[?'reprieve.dev/decided-claims'].orValue('').split(' ') || object.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') == 'true'"
+    message: the PVC stays until the operator has retained its volume
+    messageExpression: "'PVC ' + request.namespace + '/' + request.name + ' stays until the operator has retained its volume. Check the operator with kubectl reprieve doctor. To go on without it, which may delete the data: kubectl annotate pvc ' + request.name + ' -n ' + request.namespace + ' reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
-  - expression: "oldObject == null ? {} : oldObject.metadata.?labels.orValue({})"
+  - expression: request.resource.resource == 'persistentvolumeclaims'
+    name: isClaim
+  - expression: "oldObject == null || variables.isClaim ? {} : oldObject.metadata.?labels.orValue({})"
     name: before
-  - expression: "object == null ? {} : object.metadata.?labels.orValue({})"
+  - expression: "object == null || variables.isClaim ? {} : object.metadata.?labels.orValue({})"
     name: after
   - expression: "'reprieve.dev/kept' in variables.before"
     name: kept
@@ -116,9 +131,9 @@ spec:
     name: isVolume
   - expression: "(variables.isVolume ? 'PersistentVolume ' : 'VolumeSnapshotContent ') + request.name"
     name: what
-  - expression: "oldObject == null ? {} : oldObject.metadata.?annotations.orValue({})"
+  - expression: "oldObject == null || variables.isClaim ? {} : oldObject.metadata.?annotations.orValue({})"
     name: was
-  - expression: "object == null ? {} : object.metadata.?annotations.orValue({})"
+  - expression: "object == null || variables.isClaim ? {} : object.metadata.?annotations.orValue({})"
     name: is
   - expression: "'. To keep its data indefinitely: kubectl annotate ' + request.resource.resource + ' ' + request.name + ' reprieve.dev/keep-disk=<reason>. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : 'volumeSnapshotRef') + '}'"
     name: how

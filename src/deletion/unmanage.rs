@@ -47,7 +47,11 @@ where
         }
         UnmanageStep::Unlabel(namespace) => {
             let labels = json!({ (names::LABEL_SITE): null });
-            let annotations = json!({ (names::ANNOTATION_ADOPT): null, (names::ANNOTATION_RELEASED): namespace.uid });
+            let annotations = json!({
+                (names::ANNOTATION_ADOPT): null,
+                (names::ANNOTATION_DECIDED_CLAIMS): null,
+                (names::ANNOTATION_RELEASED): namespace.uid,
+            });
             (namespace, json!({ "metadata": { "labels": labels, "annotations": annotations } }))
         }
     };

@@ -46,6 +46,8 @@ pub struct NamespaceRow {
     pub adopt: Option<String>,
     /// The ID of the Site that a drill has copied into it.
     pub copy_of: Option<String>,
+    /// The annotation with the PVCs that the recycle bin has decided on.
+    pub decided_claims: Option<String>,
     pub terminating: bool,
     /// The owner references. The garbage collector deletes the namespace after all owners are
     /// deleted.
@@ -139,6 +141,7 @@ impl NamespaceRow {
                 .filter(|_| entry(&metadata.labels, names::LABEL_DRILL).is_none()),
             copy_of: entry(&metadata.labels, names::LABEL_DRILL)
                 .and(entry(&metadata.annotations, names::ANNOTATION_DRILL_OF_ID)),
+            decided_claims: entry(&metadata.annotations, names::ANNOTATION_DECIDED_CLAIMS),
             terminating: metadata.deletion_timestamp.is_some(),
             owners: metadata.owner_references.iter().flatten().map(Owner::of).collect(),
         }

@@ -32,7 +32,7 @@ impl Provenance {
     /// Whether no other volume can have the storage: it is a whole disk, or is named after the PVC.
     pub fn is_unique(&self, volume: &Volume) -> bool {
         let is_named = volume.storage.as_ref().is_some_and(|it| self.is_own_name(it));
-        is_disk(volume) || is_named && self.doubt(volume).is_none()
+        volume.is_disk() || is_named && self.doubt(volume).is_none()
     }
 
     /// Returns a sign that the storage may have files of anyone else. Such a volume is kept, whatever its class says.
@@ -64,31 +64,20 @@ impl Provenance {
     /// Returns what is missing from the proof that the storage is its own. A handle that has the volume's name proves
     /// nothing, because a driver can add that name to a place that the class has chosen.
     pub fn doubt(&self, volume: &Volume) -> Option<String> {
-        if is_disk(volume) {
+        if volume.is_disk() {
             return None;
         }
         let Some((class, storage)) = self.class.as_ref().zip(volume.storage.as_ref()) else {
             return Some("its StorageClass or its storage is unknown".to_owned());
         };
-        let handle = storage.strip_prefix("csi://").and_then(|it| it.split_once('/'));
-        let Some((_, handle)) = handle else {
+        let Some(handle) = volume.handle() else {
             return (!self.is_own_name(storage))
                 .then(|| format!("{storage} is not named after its PVC"));
         };
-        let fields =
-            |text: &str| format!("/{}/", text.replace(['#', ':', '|', '@'], "/").trim_matches('/'));
-        let place = class
-            .values
-            .iter()
-            .find(|it| !it.is_empty() && fields(handle).contains(&fields(it)))?;
+        let (_, place) = class.parameters_in(handle).next()?;
         Some(format!(
             "its handle has {place:?} from StorageClass {}, which may be a shared place",
             class.name
         ))
     }
-}
-
-fn is_disk(volume: &Volume) -> bool {
-    (volume.is_formatted || volume.is_block)
-        && volume.storage.as_ref().is_some_and(|it| it.starts_with("csi://"))
 }

@@ -102,7 +102,8 @@ pub(crate) const EMPTY_PREFIX: &str = "empty.reprieve.dev/";
 pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
 /// On the Backup that ends a repair, the name of the Restore.
 pub(crate) const ANNOTATION_AFTER_RESTORE: &str = "reprieve.dev/after-restore";
-/// On a StorageClass: `true` declares that its PVCs can get the same share or directory.
+/// On a StorageClass: `true` declares that its PVCs can get the same share or directory, and `false` that an
+/// unknown parameter does not cause that.
 pub(crate) const ANNOTATION_SHARED_STORAGE: &str = "reprieve.dev/shared-storage";
 
 /// Annotation on a restored VolumeSnapshot: the PVC that the snapshot was taken from. The source of
@@ -134,6 +135,15 @@ pub const ANNOTATION_REPLACES_VOLUME: &str = "reprieve.dev/replaces-volume";
 pub const ANNOTATION_RESTORED_FROM: &str = "reprieve.dev/restored-from";
 /// Annotation on a PersistentVolume that a restore has created again: the backup that recorded it.
 pub const ANNOTATION_RECREATED_FROM: &str = "reprieve.dev/recreated-from";
+/// Annotation on a Site's namespace: the [`short_uid`] of each PVC on whose volume the recycle bin has decided,
+/// separated by spaces.
+pub const ANNOTATION_DECIDED_CLAIMS: &str = "reprieve.dev/decided-claims";
+
+/// Returns the first group of digits of a UID.
+pub fn short_uid(uid: &str) -> &str {
+    uid.split('-').next().unwrap_or_default()
+}
+
 /// Annotation on a PersistentVolume that was created from the disk ledger: its times in the lost cluster, as JSON.
 pub const ANNOTATION_TAKEN_OVER: &str = "reprieve.dev/taken-over";
 /// Annotation on a PersistentVolume that a restore has passed over: the UID in its `claimRef` at that time.

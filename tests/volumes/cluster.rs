@@ -262,6 +262,8 @@ impl System for Cluster {
             }
             Event::ExpireBin => self.expire_bin(),
             Event::Expire => self.expire(),
+            // The guard holds the PVC until the operator returns, and only a real cluster has a guard.
+            Event::StopOperator => {}
             Event::DamagePack => self.store.damage(),
         }
         self.run_controllers();

@@ -93,6 +93,7 @@ impl<S: System> Model<S> {
             }
             Event::BackUp
             | Event::Expire
+            | Event::StopOperator
             | Event::Purge
             | Event::DeleteClaim { is_in_use: true } => {
                 self.check_disks(&before);
@@ -224,11 +225,14 @@ impl<S: System> Model<S> {
         self.log.push(format!("    predicted {predicted:?}\n    got {outcome:?}"));
         let before = std::mem::replace(&mut self.seen, self.system.see());
         self.check_disks(&before);
-        self.check_prediction(request, &predicted, &outcome);
+        let is_asking = self.has_asked(request, &outcome, &before);
+        if !is_asking {
+            self.check_prediction(request, &predicted, &outcome);
+        }
         let Ok(result) = &outcome else {
             self.check(self.seen.claim == before.claim, "a failed Restore has changed the PVC");
             self.check(
-                !self.must_succeed(request, &before),
+                is_asking || !self.must_succeed(request, &before),
                 "the data exists, but was not restored",
             );
             return;
@@ -256,6 +260,15 @@ impl<S: System> Model<S> {
         (self.is_in_service, self.is_purged, self.has_recovered_since_backup) = (true, false, true);
         self.record(self.seen.claim.clone(), request.is_rollback.then_some(request));
         self.check_expiry();
+    }
+
+    /// Whether a recovery has stopped at a disk that is really missing or empty. Only a user may give that one up.
+    fn has_asked(&self, request: Request, outcome: &Outcome, before: &Seen) -> bool {
+        let backups = self.candidates(request.at);
+        let mut disks = backups.iter().filter_map(|it| it.claim.as_ref()?.disk.as_ref());
+        matches!(request.from, DataSource::Best | DataSource::Volume)
+            && outcome.as_ref().is_err_and(|why| why.contains("failed a mount test"))
+            && disks.any(|it| before.disks.get(it).is_none_or(BTreeSet::is_empty))
     }
 
     /// A dry run reads no data and cannot ask the driver, so it misses only what the model has broken.

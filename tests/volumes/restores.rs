@@ -37,6 +37,7 @@ impl Cluster {
         let wanted = Wanted { claim: CLAIM.to_owned(), target: CLAIM.to_owned(), ..wanted };
         let mut facts = Facts::new(wanted, std::slice::from_ref(entry), SITE_ID, self.now);
         facts.options.from = request.from;
+        facts.options.attaches_disks = true;
         facts.options.wants_latest = request.at.is_none() && !request.is_rollback;
         let bound = self.bound().map(|name| &self.volumes[&name]);
         facts.live = self.claim.as_ref().map(|live| LiveClaim::of(live, bound, ""));
@@ -91,7 +92,7 @@ impl Cluster {
                 }
                 Source::Later(name) => Ok(Binding::Released(name.clone())),
                 Source::Reserved(name) => Ok(Binding::Volume(name.clone())),
-                Source::Reattach => self.reattach(&facts),
+                Source::Reattach => self.reattach(&facts)?,
                 Source::Snapshot => {
                     let name = self.new_id("reprieve-snapshot");
                     self.staged.insert(name.clone(), handle);
@@ -128,13 +129,12 @@ impl Cluster {
         }
     }
 
-    fn reattach(&mut self, facts: &Facts) -> Result<Binding, String> {
+    /// A disk that cannot be mounted stops the restore, and an empty one gives way to the next source.
+    fn reattach(&mut self, facts: &Facts) -> Result<Result<Binding, String>, String> {
         let mut manifest = facts.recorded.clone().expect("a record").manifest;
         let expects_files = facts.backup.copy.as_ref().is_some_and(|it| it.content.files > 0);
-        let fails = self
-            .disks
-            .get(&Self::disk_of(&manifest))
-            .is_none_or(|it| it.is_empty() && expects_files);
+        let disk = self.disks.get(&Self::disk_of(&manifest)).ok_or("it has failed a mount test")?;
+        let fails = disk.is_empty() && expects_files;
         if fails {
             let annotations = json!({"reprieve.dev/mount-test-failed": "gone", names::ANNOTATION_REPLACED_FOR: "restore"});
             let status = json!({"phase": "Released", "lastPhaseTransitionTime": self.now});
@@ -146,11 +146,11 @@ impl Cluster {
         manifest["metadata"]["annotations"][names::ANNOTATION_RECREATED_FROM] = json!("backup");
         manifest["spec"]["persistentVolumeReclaimPolicy"] = json!("Retain");
         self.create_volume(manifest.clone());
-        if fails {
-            Err("the mount test has failed".to_owned())
+        Ok(if fails {
+            Err("it is empty".to_owned())
         } else {
             Ok(Binding::Volume(text(&manifest["metadata"]["name"])))
-        }
+        })
     }
 
     fn fill(&mut self, facts: &Facts, target: Option<&String>) -> Result<Binding, String> {

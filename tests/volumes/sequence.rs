@@ -62,6 +62,7 @@ fn possible<S: System>(model: &Model<S>, step: u32, random: &mut Rng) -> Vec<(u3
         (true, 2, Event::Expire),
         (serves && setup.bin, 3, Event::ExpireBin),
         (setup.store, 1, Event::DamagePack),
+        (serves, 2, Event::StopOperator),
     ];
     let events = events.into_iter().filter(|(is_possible, ..)| *is_possible);
     let mut all: Vec<_> = events.map(|(_, weight, event)| (weight, Action::Event(event))).collect();

@@ -62,6 +62,8 @@ pub enum Event {
     Expire,
     /// Releases the volumes that only the recycle bin keeps.
     ExpireBin,
+    /// Binds and deletes another PVC while no operator runs.
+    StopOperator,
     /// Flips a bit in the data of the newest generation.
     DamagePack,
 }

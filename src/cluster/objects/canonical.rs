@@ -27,7 +27,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator or a Kubernetes controller regenerates.
-const DERIVED_ANNOTATIONS: [&str; 16] = [
+const DERIVED_ANNOTATIONS: [&str; 17] = [
+    names::ANNOTATION_DECIDED_CLAIMS,
     names::ANNOTATION_WOKEN,
     names::ANNOTATION_LIFT_HOLD,
     names::ANNOTATION_RESTORED_FROM,

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 51] {
+fn constants() -> [(&'static str, String); 52] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -42,6 +42,7 @@ fn constants() -> [(&'static str, String); 51] {
         text("$ANNOTATION_CANCELLED_BY", names::ANNOTATION_CANCELLED_BY),
         text("$ANNOTATION_LIFT_HOLD", names::ANNOTATION_LIFT_HOLD),
         text("$HOLD_SEPARATOR", crate::kinds::legal_hold::SEPARATOR),
+        text("$ANNOTATION_DECIDED_CLAIMS", names::ANNOTATION_DECIDED_CLAIMS),
         text("$ANNOTATION_LEGAL_HOLD", names::ANNOTATION_LEGAL_HOLD),
         text("$VERB_LIFT_HOLD", names::VERB_LIFT_HOLD),
         text("$VERB_DELETE_TOMBSTONE", names::VERB_DELETE_TOMBSTONE),

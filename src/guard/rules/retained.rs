@@ -72,19 +72,22 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                 resources: &["volumesnapshotcontents", "volumesnapshotcontents/status"],
                 operations: &["CREATE", "UPDATE", "DELETE"],
             },
+            Match { group: "", resources: &["persistentvolumeclaims"], operations: &["UPDATE"] },
         ],
         variables: &[
             IS_OPERATOR,
-            ("before", "oldObject == null ? {} : oldObject.metadata.?labels.orValue({})"),
-            ("after", "object == null ? {} : object.metadata.?labels.orValue({})"),
+            // Only the last check concerns a PVC. For the others, it has no labels and no annotations.
+            ("isClaim", "request.resource.resource == 'persistentvolumeclaims'"),
+            ("before", "oldObject == null || variables.isClaim ? {} : oldObject.metadata.?labels.orValue({})"),
+            ("after", "object == null || variables.isClaim ? {} : object.metadata.?labels.orValue({})"),
             ("kept", "'$LABEL_KEPT' in variables.before"),
             ("isVolume", "request.resource.resource == 'persistentvolumes'"),
             (
                 "what",
                 "(variables.isVolume ? 'PersistentVolume ' : 'VolumeSnapshotContent ') + request.name",
             ),
-            ("was", "oldObject == null ? {} : oldObject.metadata.?annotations.orValue({})"),
-            ("is", "object == null ? {} : object.metadata.?annotations.orValue({})"),
+            ("was", "oldObject == null || variables.isClaim ? {} : oldObject.metadata.?annotations.orValue({})"),
+            ("is", "object == null || variables.isClaim ? {} : object.metadata.?annotations.orValue({})"),
             (
                 "how",
                 "'. To keep its data indefinitely: kubectl annotate ' + request.resource.resource + ' ' + \
@@ -189,6 +192,26 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                 message: "the operator can delete only the PersistentVolumes that it has created for movers",
                 explain: "'the operator can delete only the PersistentVolumes that it has created for \
                      movers, and ' + variables.what + ' is not one of them' + variables.how",
+            },
+            // Refusing the deletion itself would fail a script that deletes a PVC a moment after its binding.
+            Check {
+                what: "Removing the finalizer `kubernetes.io/pvc-protection` of a bound PVC in a Site, \
+                     before the [recycle bin](retention.md#recycle-bin) has seen its volume",
+                who: "everyone, if the PVC has the annotation `reprieve.dev/allow-deletion=true`",
+                allow: "!variables.isClaim
+                    || 'kubernetes.io/pvc-protection' in object.metadata.?finalizers.orValue([])
+                    || !has(oldObject.metadata.deletionTimestamp)
+                    || !('kubernetes.io/pvc-protection' in oldObject.metadata.?finalizers.orValue([]))
+                    || dyn(oldObject).?status.?phase.orValue('') != 'Bound'
+                    || !('$LABEL_SITE' in namespaceObject.metadata.?labels.orValue({}))
+                    || dyn(oldObject).metadata.uid.split('-')[0] in
+                        namespaceObject.metadata.?annotations[?'$ANNOTATION_DECIDED_CLAIMS'].orValue('').split(' ')
+                    || object.metadata.?annotations[?'$GROUP/allow-deletion'].orValue('') == 'true'",
+                message: "the PVC stays until the operator has retained its volume",
+                explain: "'PVC ' + request.namespace + '/' + request.name + ' stays until the operator \
+                     has retained its volume. Check the operator with kubectl reprieve doctor. To go on \
+                     without it, which may delete the data: kubectl annotate pvc ' + request.name + ' -n ' \
+                     + request.namespace + ' $GROUP/allow-deletion=true'",
             },
         ],
     }

@@ -11,3 +11,4 @@ mod wake;
 
 pub use act::{keep_objects, lift, raise};
 pub use facts::{Fence, Operation, Order};
+pub use wake::touch;

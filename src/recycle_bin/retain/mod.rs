@@ -3,6 +3,7 @@
 //! This runs beside the Site controller, because that pauses during a deletion or a restore.
 
 mod decide;
+mod decided;
 pub mod metrics;
 
 use std::collections::HashSet;
@@ -20,6 +21,7 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, Error, EventRecord, Loop, Result, Shutdown, repeat};
+use crate::fleet::index::Rows;
 use crate::fleet::rows::ClaimRow;
 use crate::fleet::{Fleet, read_namespace};
 use crate::hold::gate::Action;
@@ -59,21 +61,42 @@ impl Loop for Bin {
         fleet.wait_for_sync().await;
 
         let started = Instant::now();
-        let mut due: HashSet<String> = outdated(fleet).into_iter().collect();
+        let due: HashSet<String> = outdated(fleet).into_iter().collect();
         ctx.metrics
             .of::<metrics::BinMetrics>()
             .count(fleet.rows().volumes.iter().map(|(_, volume)| volume));
         *min_pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
 
-        // A volume that fails waits for its retry, and delays no other.
-        ctx.failures().retain(NAME, |name, _| due.contains(name));
+        // A volume or a namespace that fails waits for its retry, and delays no other.
         let failed = ctx.failures().attempts(NAME);
-        due.retain(|name| failed.get(name).is_none_or(|attempt| attempt.elapsed() >= RETRY));
+        let may_try =
+            |name: &str| failed.get(name).is_none_or(|attempt| attempt.elapsed() >= RETRY);
+        let mut subjects = due.clone();
 
         let disks = OnceCell::new();
-        stream::iter(due)
-            .for_each_concurrent(MAX_IN_FLIGHT, |name| {
-                reconcile_and_report(ctx, fleet, &disks, name)
+        let tried = Vec::from_iter(due.iter().filter(|it| may_try(it)).cloned());
+        let marks = stream::iter(tried).map(|name| reconcile_and_report(ctx, fleet, &disks, name));
+        let marked: Vec<_> = marks.buffer_unordered(MAX_IN_FLIGHT).collect().await;
+
+        // The caches may have got new volumes meanwhile, and may not show the marks yet.
+        let marked: HashSet<_> = marked.into_iter().flatten().collect();
+        let is_decided =
+            |rows: &Rows, it: &Volume| marked.contains(&it.name) || step(fleet, rows, it).is_none();
+        let updates = decided::updates(fleet, is_decided).into_iter();
+        let mut updates =
+            Vec::from_iter(updates.map(|it| (format!("namespace/{}", it.namespace), it)));
+        subjects.extend(updates.iter().map(|(subject, _)| subject.clone()));
+        ctx.failures().retain(NAME, |name, _| subjects.contains(name));
+
+        updates.retain(|(subject, _)| may_try(subject));
+        let ctx = &*ctx;
+        stream::iter(updates)
+            .for_each_concurrent(MAX_IN_FLIGHT, |(subject, update)| async move {
+                ctx.failures().record(
+                    NAME,
+                    &subject,
+                    decided::write(ctx, &update).await.err().as_ref(),
+                );
             })
             .await;
         Ok(IDLE)
@@ -86,33 +109,42 @@ impl Loop for Bin {
     }
 }
 
+fn step(fleet: &Fleet, rows: &Rows, volume: &Volume) -> Option<Step> {
+    let claim = volume.claim.as_ref()?;
+    let (namespace, is_listed) =
+        (rows.namespaces.get(split_claim(claim).0), rows.is_listed(split_claim(claim).0));
+    let site = namespace.and_then(|it| fleet.shared_site(it.site.as_ref().or(it.adopt.as_ref())?));
+    let site = site.as_ref().and_then(|it| it.0.as_ref().ok());
+    let policy = site.and_then(|it| rows.policies.get(&it.spec.policy_ref.name)?.as_ref());
+    decide(Facts { volume, claim: rows.pvcs.get(claim), namespace, is_listed, site, policy })
+}
+
 /// Returns the volumes that need a write, according to the caches.
 pub fn outdated(fleet: &Fleet) -> Vec<String> {
     let rows = fleet.rows();
-    let step = |volume: &Volume| {
-        let claim = volume.claim.as_ref()?;
-        let (namespace, is_listed) =
-            (rows.namespaces.get(split_claim(claim).0), rows.is_listed(split_claim(claim).0));
-        let site =
-            namespace.and_then(|it| fleet.shared_site(it.site.as_ref().or(it.adopt.as_ref())?));
-        let site = site.as_ref().and_then(|it| it.0.as_ref().ok());
-        let policy = site.and_then(|it| rows.policies.get(&it.spec.policy_ref.name)?.as_ref());
-        decide(Facts { volume, claim: rows.pvcs.get(claim), namespace, is_listed, site, policy })
-    };
     rows.volumes
         .iter()
-        .filter(|(_, volume)| step(volume).is_some())
+        .filter(|(_, volume)| step(fleet, &rows, volume).is_some())
         .map(|(name, _)| name.clone())
         .collect()
 }
 
-async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, disks: &OnceCell<Disks>, name: String) {
+/// Returns the name unless the volume needs another attempt.
+async fn reconcile_and_report(
+    ctx: &Context,
+    fleet: &Fleet,
+    disks: &OnceCell<Disks>,
+    name: String,
+) -> Option<String> {
     let error = reconcile(ctx, fleet, disks, &name).await.err();
     ctx.failures().record(NAME, &name, error.as_ref());
-    let Some(error) = error.filter(|it| !it.is_conflict()) else { return };
+    let Some(error) = error else { return Some(name) };
+    if error.is_conflict() {
+        return None;
+    }
 
     let note = format!(
-        "the recycle bin cannot update this volume, so it may be deleted with its PVC: {error}"
+        "the recycle bin cannot update this volume, so a deletion of its PVC waits or may delete it: {error}"
     );
     let volume = ObjectReference {
         api_version: Some("v1".into()),
@@ -121,6 +153,7 @@ async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, disks: &OnceCell<Dis
         ..Default::default()
     };
     ctx.record_event_of(&volume, &EventRecord::warning(Reason::VolumeNotRetained, note)).await;
+    None
 }
 
 /// `disks` is read once for all volumes that leave the bin together.

@@ -31,9 +31,10 @@ pub struct Node {
     static_disk: Option<(String, PathBuf)>,
     /// The volumes and snapshots of lost clusters, which may stay until an erasure.
     abandoned: BTreeSet<String>,
-    /// The clones that a lost cluster has left.
-    clones: BTreeSet<String>,
+    /// The disks that the model does not know, such as the clones of a lost cluster.
+    others: BTreeSet<String>,
     random: fastrand::Rng,
+
     last_id: u32,
     storage: tempfile::TempDir,
 }
@@ -51,7 +52,7 @@ impl Node {
             stage: None,
             static_disk: None,
             abandoned: BTreeSet::new(),
-            clones: BTreeSet::new(),
+            others: BTreeSet::new(),
             random: fastrand::Rng::with_seed(seed),
             last_id: 0,
             storage,
@@ -100,7 +101,7 @@ impl Node {
         (self.stage, self.static_disk) = (None, None);
 
         let [volumes, snapshots] = ["volumes", "snapshots"].map(|kind| stored_in(&disks, kind));
-        self.clones.extend(&volumes - &settled);
+        self.others.extend(&volumes - &settled);
         self.abandoned.extend(&volumes | &snapshots);
         if with_storage {
             fs::remove_dir_all(disks).expect("lose the storage system");
@@ -111,6 +112,58 @@ impl Node {
             paths_below(&owners).iter().any(|it| !claims.contains(it))
         });
         std::thread::sleep(Duration::from_secs(3));
+    }
+
+    fn set_operator(&self, runs: bool) {
+        let admin = &self.stage().admin;
+        let scale =
+            format!("scale deployment reprieve -n reprieve-system --replicas={}", u8::from(runs));
+        admin.kubectl(&scale).expect_ok();
+        if runs {
+            admin.kubectl("rollout status deployment reprieve -n reprieve-system").expect_ok();
+        } else {
+            admin.wait_until("pods -n reprieve-system", "no operator", |list| {
+                elements(&list["items"])
+                    .iter()
+                    .all(|it| it["spec"]["serviceAccountName"] != "reprieve")
+            });
+        }
+    }
+
+    /// Creates a PVC, writes to it and deletes it, all without the operator.
+    fn outlive_absence(&mut self) {
+        self.set_operator(false);
+        let stage = self.stage();
+        let container = json!({"name": "app", "image": "postgres:sandbox", "command": ["true"], "volumeMounts": [{"name": "it", "mountPath": "/it"}]});
+        let volumes = json!([{"name": "it", "persistentVolumeClaim": {"claimName": "unseen"}}]);
+        stage.admin.create(&claim("acme", "unseen", "seeded")).expect_ok();
+        stage.admin.create(&json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "unseen", "namespace": "acme"},
+            "spec": {"restartPolicy": "Never", "containers": [container], "volumes": volumes},
+        })).expect_ok();
+        stage
+            .admin
+            .wait_until("pod unseen -n acme", "its end", |it| it["status"]["phase"] == "Succeeded");
+
+        let (volume, handle) = stage.volume_of("acme", "unseen");
+        let directory = stage.disks().join("volumes").join(&handle).join("data");
+        disks::write(&directory, &[1].into());
+        stage.admin.kubectl("delete pod/unseen pvc/unseen -n acme --wait=false").expect_ok();
+        stage.admin.wait_until("pod unseen -n acme", "its deletion", Value::is_null);
+        std::thread::sleep(Duration::from_secs(2));
+
+        self.set_operator(true);
+        let admin = &self.stage().admin;
+        admin.wait_until(&format!("pv {volume}"), "no PVC", |it| it["status"]["phase"] != "Bound");
+        let is_kept = self.setup.bin || self.setup.retains;
+        eventually("the fate of the disk", || directory.exists() == is_kept);
+        assert!(!is_kept || disks::read(&directory) == [1].into());
+        assert!(
+            !is_kept
+                || admin.get(&format!("pv {volume}"))["spec"]["persistentVolumeReclaimPolicy"]
+                    == "Retain"
+        );
+        self.others.insert(handle);
     }
 
     fn replace_disk(&mut self) {
@@ -216,7 +269,7 @@ impl Node {
         self.stage()
             .stored("volumes")
             .into_iter()
-            .filter(|it| !self.clones.contains(it))
+            .filter(|it| !self.others.contains(it))
             .map(directory)
             .chain(self.static_disk.clone())
             .collect()
@@ -319,6 +372,7 @@ impl System for Node {
             }
             Event::ExpireBin => self.empty_bin(),
             Event::Expire => self.expire(),
+            Event::StopOperator => self.outlive_absence(),
             Event::DamagePack => self.damage_pack(),
         }
     }
@@ -331,15 +385,13 @@ impl System for Node {
         line += if is_dry_run { " --dry-run" } else { " --yes" };
         if request.from != DataSource::Best {
             line += &format!(" --from={:?}", request.from).to_lowercase();
+        } else if !request.is_rollback {
+            line += " --attach-disks";
         }
         line.extend(request.at.map(|at| format!(" --at={at}")));
         eprintln!("{} {line}", chrono::Utc::now().format("%T"));
         let args: Vec<&str> = line.split(' ').chain(["-o=json"]).collect();
-        let mut output = self.stage().restorer.output(&args);
-        // Nothing shows whether the tenant has emptied its directory, so a restore asks.
-        if String::from_utf8_lossy(&output.stdout).contains("To use the volume as it is") {
-            output = self.stage().restorer.output(&[&args[..], &["--accept-data-loss"]].concat());
-        }
+        let output = self.stage().restorer.output(&args);
         let mut printed: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let is_verified = match printed["metadata"]["name"].as_str().filter(|_| !is_dry_run) {
             Some(name) => {

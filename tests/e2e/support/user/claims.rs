@@ -24,6 +24,14 @@ impl User {
         self.wait_until(&volume, "bound and recorded", |it| {
             it["status"]["phase"] == "Bound" && (!needs_record || is_recorded(it))
         });
+
+        if needs_record {
+            let uid = reprieve::kinds::names::short_uid(text(&claim["metadata"]["uid"]));
+            self.wait_until(&format!("namespace {namespace}"), "the PVC in its list", |it| {
+                let list = &it["metadata"]["annotations"]["reprieve.dev/decided-claims"];
+                text(list).contains(uid) || it["metadata"]["labels"]["reprieve.dev/site"].is_null()
+            });
+        }
     }
 
     /// Returns `None` if the PVC has no Site with a recycle bin.
