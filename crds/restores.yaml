@@ -99,6 +99,12 @@ spec:
                 description: Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
                 nullable: true
                 properties:
+                  attachDisks:
+                    description: |-
+                      If true, a new cluster attaches the disks that the lost one has left, which have the newest files. Set it
+                      only if no Pod of that cluster runs any more, because two writers destroy a volume. Defaults to false.
+                    nullable: true
+                    type: boolean
                   from:
                     anyOf:
                     - enum:
@@ -739,7 +745,8 @@ spec:
                 (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) &&
                 (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) ==
                 (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) &&
-                oldSelf.data.skipSafetyBackup)
+                oldSelf.data.skipSafetyBackup) && (has(self.data) && has(self.data.attachDisks) && self.data.attachDisks) ==
+                (has(oldSelf.data) && has(oldSelf.data.attachDisks) && oldSelf.data.attachDisks)
             - message: >-
                 only rollback.confirm and rollback.prepareOnly can be changed; create a new
                 Restore

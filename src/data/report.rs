@@ -57,6 +57,8 @@ pub enum Cause {
     Timeout,
     /// The volume to fill has run out of space.
     Full,
+    /// The volume of a mount test has no file.
+    Empty,
 }
 
 impl Cause {

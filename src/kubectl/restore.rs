@@ -93,6 +93,10 @@ pub struct Args {
     /// controller may overwrite the newer data.
     #[arg(long)]
     skip_safety_backup: bool,
+    /// In a new cluster, attach the disks of the lost one, which have the newest files. No Pod of that cluster
+    /// may run any more.
+    #[arg(long, conflicts_with = "from")]
+    attach_disks: bool,
     /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     run_hooks: Option<bool>,
@@ -181,6 +185,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         "data": args.data.spec()?,
     },
     });
+    if args.attach_disks {
+        restore["spec"]["data"]["attachDisks"] = json!(true);
+    }
     if args.load_dumps {
         restore["spec"]["data"]["loadDumps"] = json!(true);
     }

@@ -44,13 +44,13 @@ func (c *controller) ControllerGetCapabilities(context.Context, *csi.ControllerG
 }
 
 // CreateVolume rounds the size up to the StorageClass parameter minimumBytes, as cloud disks do.
-// With the parameter shareName, all volumes of the class are that share, which is deleted with any of them.
+// With the parameter shareName or folder, all volumes of the class are that share, which is deleted with any of them.
 // With enforceSize, a volume that starts empty can become full.
 func (c *controller) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	id := request.Name
-	if share := request.Parameters["shareName"]; share != "" {
+	if share := request.Parameters["shareName"] + request.Parameters["folder"]; share != "" {
 		id = share + "#" + id
 	}
 	volume, err := c.disks.volume(id)

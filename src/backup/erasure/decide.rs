@@ -81,11 +81,7 @@ pub fn not_erased(
         {
             continue;
         }
-        // A restore pins a disk that it cannot mount, so that one never expires.
-        let is_out_of_reach = [names::ANNOTATION_UNMOUNTABLE, names::ANNOTATION_KEEP_DISK]
-            .iter()
-            .all(|key| metadata["annotations"][key].is_string());
-        if metadata["labels"][names::LABEL_KEPT] == *purge.name && !is_out_of_reach {
+        if metadata["labels"][names::LABEL_KEPT] == *purge.name {
             return Err(object);
         }
         // Older records have no namespaces. Most Sites have one, with the Site's name.

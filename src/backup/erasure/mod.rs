@@ -26,13 +26,8 @@ use crate::store::{Purge, Store, StoreError, emptied, layout};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 /// The annotations of a disk that the decision reads.
-const ANNOTATIONS: [&str; 5] = [
-    names::ANNOTATION_FORMER,
-    names::ANNOTATION_EXPIRED_FOR,
-    names::ANNOTATION_TAKEN_OVER,
-    names::ANNOTATION_UNMOUNTABLE,
-    names::ANNOTATION_KEEP_DISK,
-];
+const ANNOTATIONS: [&str; 3] =
+    [names::ANNOTATION_FORMER, names::ANNOTATION_EXPIRED_FOR, names::ANNOTATION_TAKEN_OVER];
 
 fn failed(error: impl ToString) -> Error {
     Error::other("check for erased Sites", error)

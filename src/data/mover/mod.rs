@@ -199,7 +199,7 @@ fn check(restic: &Restic, id: &str, part: Option<(u32, u32)>) -> Result<(), Fail
 fn check_mount(mount: Mount<'_>, expects_files: bool) -> Result<Report, Failure> {
     let mut entries = fs::read_dir(mount.root).map_err(|error| unreadable(&error))?.flatten();
     if expects_files && entries.all(|entry| mount.starts_with(&entry.path())) {
-        return Err(permanent("it is empty, although the backup has files"));
+        return Err(Failure::new(Cause::Empty, "it is empty, although the backup has files"));
     }
     Ok(Report::Done)
 }

@@ -224,6 +224,7 @@ pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
         (" --revert", *revert),
         (" --replace", *replace),
         (" --include-purged", *include_purged),
+        (" --attach-disks", data.attach_disks),
         (" --load-dumps", data.load_dumps),
         (" --accept-data-loss", *accept_data_loss),
         (" --skip-safety-backup", data.skip_safety_backup),

@@ -53,6 +53,14 @@ pub struct RestoreData {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub skip_safety_backup: bool,
+    /// If true, a new cluster attaches the disks that the lost one has left, which have the newest files. Set it
+    /// only if no Pod of that cluster runs any more, because two writers destroy a volume. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub attach_disks: bool,
 }
 
 /// The source of the data of restored PVCs.

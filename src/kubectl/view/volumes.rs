@@ -81,19 +81,25 @@ impl Storage {
         }
     }
 
+    fn class_of(&self, volume: &Volume) -> Option<Class> {
+        Some(
+            self.classes.iter().find(|class| class.name == volume.class)?.clone().judged_by(volume),
+        )
+    }
+
     /// Whether a mover could read a clone of the volume's snapshot.
     pub fn can_clone(&self, volume: &Volume) -> bool {
         let has_snapshots = volume
             .driver
             .as_ref()
             .is_some_and(|driver| class_of(driver, &self.snapshot_classes).is_ok());
-        let class = self.classes.iter().find(|class| class.name == volume.class);
+        let class = self.class_of(volume);
         has_snapshots && class.is_some_and(|it| it.provisions() && it.shares_with_mover().is_none())
     }
 
     /// Whether a backup reads the volume while it is in use, unless its Site says otherwise.
     pub fn is_read_live(&self, volume: &Volume) -> bool {
-        let class = self.classes.iter().find(|class| class.name == volume.class);
+        let class = self.class_of(volume);
         let is_shared = class.is_some_and(|it| it.shares_with_mover().is_some());
         !self.can_clone(volume) && (is_shared || volume.is_local_or_shared())
     }

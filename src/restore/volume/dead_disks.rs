@@ -89,7 +89,7 @@ impl Provider<'_> {
             let entry = self.copy_of_directory(claim, &volume).await;
             let facts = Facts::new(wanted, entry.as_slice(), self.site_id, self.ctx.now());
             match self.test_mount(&facts, live).await? {
-                MountTest::Failed(why) => return Ok(Some(why)),
+                MountTest::Empty(why) | MountTest::Failed(why) => return Ok(Some(why)),
                 MountTest::Impossible => {}
                 MountTest::Passed => {
                     let patch = json!({ "metadata": { "annotations": { (names::ANNOTATION_MOUNTED): self.ctx.now() } } });

@@ -501,8 +501,8 @@ fn original(facts: &Facts) -> Option<Candidate> {
     Some(Candidate { source: Source::Original, data, doubt })
 }
 
-/// Two clusters that mount one volume destroy its data. Without `from: Volume`, the old cluster counts as
-/// gone only after this one has taken over its store.
+/// Two clusters that mount one volume destroy its data. A silent cluster may only have lost its
+/// operator or its way to the store, so a person must say that it is gone.
 fn reattach(facts: &Facts) -> Option<Candidate> {
     let recorded =
         facts.recorded.as_ref().filter(|_| facts.wanted.operation == Operation::Restore)?;
@@ -554,6 +554,10 @@ fn reattach(facts: &Facts) -> Option<Candidate> {
             );
             Err(Unusable::Stop(Stop::Wait(Reason::Progressing, why)))
         }
+        _ if !forced && !facts.options.attaches_disks => Err(Unusable::Stop(Stop::Failed(
+            Reason::DiskMissing,
+            wording::unattached(facts, &what),
+        ))),
         _ => data_on(facts, &volume, None, true),
     };
     let doubt = match volume.is_provisioned {

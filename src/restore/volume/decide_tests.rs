@@ -104,6 +104,7 @@ const RECORDED: Change = |it| {
         },
     });
     it.volume = None;
+    it.options.attaches_disks = true;
     it.recorded = Some(Recorded {
         manifest,
         has_its_store: true,
@@ -409,4 +410,19 @@ fn a_missing_storage_class_does_not_hide_a_volume_that_exists() {
 
     let why = refusal(&[NO_CLASS, NO_SNAPSHOT, NO_VOLUME]);
     assert!(why.ends_with("--storage-class=c=NEW") && !why.contains(". "), "{why}");
+}
+
+#[test]
+fn only_a_person_lets_a_new_cluster_attach_a_disk() {
+    let silent: Change = |it| it.options.attaches_disks = false;
+    let Err(Stop::Failed(_, why)) = choose(&changed(&[RECORDED, silent])) else {
+        panic!("no question")
+    };
+    assert!(why.contains("--attach-disks") && why.contains("--from=store"), "{why}");
+
+    for (from, expected) in [(DataSource::Store, "Store"), (DataSource::Volume, "Reattached")] {
+        let mut facts = changed(&[RECORDED, silent]);
+        facts.options.from = from;
+        assert_eq!(outcome(&facts), expected);
+    }
 }

@@ -8,7 +8,7 @@ use crate::cluster::objects::disks::volume::{Volume, policy_before_bin};
 use crate::cluster::objects::disks::volumes::replaced_volumes;
 use crate::cluster::{Error, describe};
 use crate::data::supply::Supply;
-use crate::kinds::{BackupPurpose, ClaimResult, ClaimSource, DataSource, Reason, Time};
+use crate::kinds::{BackupPurpose, ClaimResult, DataSource, Reason, Time};
 use crate::store::catalogue::sets::Mixed;
 use crate::store::{CatalogueEntry, CataloguedData, CataloguedSnapshot};
 
@@ -86,10 +86,8 @@ impl Facts {
         // In a restore, the accepted loss may be that of another PVC.
         let gives_up = self.options.accepts_loss && self.wanted.operation == Operation::Rollback
             || matches!(self.options.from, DataSource::Snapshot | DataSource::Store);
-        // A new cluster has only a record of the disk.
-        let is_recorded = live.restored.iter().any(|it| it.source == ClaimSource::Reattached);
-        if let Some(why) = live.disk_error.as_ref()
-            && (gives_up || is_recorded)
+        if let Some(why) = &live.disk_error
+            && gives_up
         {
             return Some(format!("its disk is lost: {why}"));
         }
@@ -146,6 +144,8 @@ pub struct Options {
     pub trusts_volume_name: bool,
     pub accepts_loss: bool,
     pub skips_safety: bool,
+    /// Whether the user has said that no Pod of a lost cluster runs any more.
+    pub attaches_disks: bool,
     /// The only paths to restore.
     pub paths: Vec<String>,
 }

@@ -18,6 +18,8 @@ const TIMEOUT_SECONDS: i64 = 300;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MountTest {
     Passed,
+    /// It has lost the files that its backup has. No other result proves a loss.
+    Empty(String),
     Failed(String),
     /// No mover has got as far as the volume.
     Impossible,
@@ -92,6 +94,9 @@ impl Provider<'_> {
             }
             Progress::Running(_) => {
                 warning().await.filter(|it| says_not_found(it)).map(MountTest::Failed)
+            }
+            Progress::Ended(Report::Failed(it)) if it.cause == Cause::Empty => {
+                Some(MountTest::Empty(it.message))
             }
             Progress::Ended(Report::Failed(it)) if it.cause == Cause::Permanent => {
                 Some(MountTest::Failed(it.message))

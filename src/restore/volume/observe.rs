@@ -106,6 +106,9 @@ impl Provider<'_> {
             return Ok(facts);
         }
         let (class, unbound) = (api::class_for(&self.ctx.client, spec).await?, all.of(None));
+        let recorded = self.manifest(&facts.wanted.claim, facts.wanted.volume.as_deref()).await?;
+        let recorded = Volume::of(&recorded.map(|(it, _)| it).unwrap_or_default());
+        let class = class.map(|it| it.judged_by(&recorded));
         let (mut cloned, mut empty) = (manifest.clone(), spec.clone());
         provision_from(&mut cloned, "", facts.backup.snapshot.as_ref().and_then(|it| it.bytes));
         empty["dataSource"].take();

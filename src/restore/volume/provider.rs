@@ -46,6 +46,7 @@ impl Options {
             trusts_volume_name: source.recycle_bin.is_some(),
             accepts_loss: spec.accept_data_loss,
             skips_safety: data.skip_safety_backup,
+            attaches_disks: data.attach_disks,
             paths: spec.volume.iter().flat_map(|it| it.paths.clone()).collect(),
         }
     }

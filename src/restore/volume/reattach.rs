@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::facts::{Facts, Recorded, Stop, Unusable};
 use super::mount_test::MountTest;
 use super::provider::{Provider, readable};
-use super::wording::{MAY_BE_NEWER, storage_of, unmountable};
+use super::wording::{storage_of, unmountable, without_disk};
 use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
@@ -78,8 +78,8 @@ impl Provider<'_> {
         }))
     }
 
-    /// Creates the PersistentVolume, reserved for its PVC, and returns whether a mover has mounted its disk. One that has failed
-    /// that test is created as `Released`, because the disk may only be out of reach.
+    /// Creates the PersistentVolume, reserved for its PVC, and returns whether a mover has mounted its disk. An empty one
+    /// is created as `Released`, so that it expires. Any other failure stops the restore, because the disk may only be out of reach.
     pub(super) async fn reattach(&self, facts: &Facts) -> Result<Result<bool, Unusable>, Stop> {
         let mut manifest =
             facts.recorded.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
@@ -87,15 +87,21 @@ impl Provider<'_> {
         let mut test = self.test_mount(facts, &manifest).await?;
         let has_alternative = facts.backup.has_data() && facts.options.from != DataSource::Volume;
         if test == MountTest::Impossible && has_alternative && facts.can_test_mount() {
-            // The volume is kept, so that a user can still choose it.
             test = MountTest::Failed("no mover could reach it".to_owned());
         }
         if let MountTest::Failed(why) = &test {
+            self.end_mount_test(facts).await;
+            let why = format!(
+                "{what} may have newer files than the backup, but has failed a mount test: {why}. {}",
+                without_disk(facts)
+            );
+            return Err(Stop::Failed(Reason::DiskMissing, why));
+        }
+        if let MountTest::Empty(why) = &test {
             manifest["spec"]["claimRef"]["uid"] = json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
                 json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_UNMOUNTABLE] = json!(why);
-            manifest["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK] = json!(MAY_BE_NEWER);
         } else if test == MountTest::Passed {
             manifest["metadata"]["annotations"][names::ANNOTATION_MOUNTED] = json!(self.ctx.now());
         }

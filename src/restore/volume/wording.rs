@@ -114,6 +114,24 @@ pub fn unmountable(facts: &Facts, volume: &Volume) -> Option<String> {
     ))
 }
 
+/// Asks whether the cluster that had a disk is gone.
+pub fn unattached(facts: &Facts, what: &str) -> String {
+    format!(
+        "{what} may have newer files than the backup, and the lost cluster may still write to it. If no Pod of that \
+         cluster runs any more, add --attach-disks. {}",
+        without_disk(facts)
+    )
+}
+
+/// Names the flags that give up the disk of a lost cluster.
+pub fn without_disk(facts: &Facts) -> &'static str {
+    match (&facts.backup.copy, &facts.backup.snapshot) {
+        (Some(_), _) => "For the files of the backup, add --from=store",
+        (None, Some(_)) => "For the files of the backup, add --from=snapshot",
+        (None, None) => "For an empty volume, add --from=store --accept-data-loss",
+    }
+}
+
 pub fn fallback(facts: &Facts, it: &Candidate) -> String {
     format!(". If that cannot be used, it gets {}", name(facts, it).0)
 }

@@ -94,7 +94,7 @@ async fn restore(show: &mut Narrator, cluster: &Cluster, before: &[Rows]) -> Res
     let volumes = cluster.kubectl(&["get", "pv", "-o=name"]).await?;
     show.check(volumes.trim().is_empty(), "the new cluster has no volume", "none", &volumes)?;
     let started = Instant::now();
-    cluster.plugin(show, "carol", &["restore", "all"]).await?;
+    cluster.plugin(show, "carol", &["restore", "all", "--from=store"]).await?;
     let took = started.elapsed();
     show.step(5, "Look for every row from before the backup");
     for ((tenant, _), before) in TENANTS.into_iter().zip(before) {

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::data::WITH_DATA;
 use super::stage::{Stage, eventually};
 use super::tenant::{Database, Rows, create_files, in_files, mount, scale_files};
+use crate::plugin::printed_commands;
 
 use crate::support::user::steps;
 
@@ -66,15 +67,12 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     drop(first);
     let new = start().await.expect("a third node");
     std::fs::remove_dir_all(new.disks().join("volumes").join(&doomed.1)).expect("lose a volume");
+    new.restorer.expect_line("restore site site-acme", 3, &["--attach-disks", "--from=snapshot"]);
+    assert_eq!(new.admin.get("pv")["items"], json!([]));
     let report = new.restorer.expect_line(
-        "restore all",
+        "restore all --attach-disks",
         3,
-        &[
-            "3 of 4 Sites verified",
-            "rolled back cork/files",
-            &doomed.0,
-            "dune/files: its volume is unconfirmed",
-        ],
+        &["2 of 4 Sites verified", &doomed.0, "dune/files: its volume is unconfirmed"],
     );
     assert!(!report.contains("data-db-0: its volume is unconfirmed"), "{report}");
     let [acme, bolt] = ["acme", "bolt"].map(|site| Database { stage: &new, site });
@@ -83,13 +81,16 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     bolt.expect_rows(&before_backup[1], &after_backup[1]);
     new.back_up("acme", "acme-2");
 
-    step("the volume that no longer exists was replaced by its snapshot");
+    step("the printed command replaces the volume that no longer exists by its snapshot");
+    let commands = printed_commands(&report);
+    let rollback = commands.iter().find(|it| it.starts_with("rollback") && it.contains("cork"));
+    new.restorer.expect_line(rollback.expect(&report), 0, &[]);
     assert_eq!(in_files(&new, "cork", "cat /files/text"), "cork");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all data"]
-async fn a_lost_disk_never_beats_a_copy() {
+async fn only_an_empty_disk_gives_way_to_a_copy_by_itself() {
     let (storage, values) =
         (tempfile::tempdir().expect("a directory"), [WITH_DATA, QUICK_TAKEOVER].concat());
     let Some(old) = Stage::start(Some(storage.path()), &values).await else { return };
@@ -128,16 +129,23 @@ async fn a_lost_disk_never_beats_a_copy() {
 
     new.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     let report = new.restorer.expect_line(
-        "restore all",
-        0,
-        &["failed a mount test", "does not exist", "it is empty"],
+        "restore all --attach-disks",
+        3,
+        &[
+            "4 of 6 Sites verified",
+            "failed a mount test",
+            "does not exist",
+            "it is empty",
+            "--from=store",
+        ],
     );
+    new.restorer.expect_line("restore site site-lost site-binned-lost --from=store", 0, &[]);
     assert!(!report.contains("unconfirmed"), "{report}");
     for (site, text) in sites.into_iter().zip(["newer", "copy", "copy", "newer", "copy", "newer"]) {
         mount(&new, site, "files");
         assert_eq!(in_files(&new, site, "cat /files/text"), text, "{site}");
     }
-    new.restorer.expect_line("bin ls", 0, &[&volumes[1].0, &volumes[2].0]);
+    new.restorer.expect_line("bin ls", 0, &[&volumes[2].0]);
     new.expect_only_tenant_volumes(&clones);
 
     new.set_bin(0);

@@ -168,7 +168,7 @@ async fn protects_tenants(install: fn(&Stage)) {
     fs::remove_dir_all(disks).unwrap();
     let new = prepared(storage.path()).await.unwrap();
     install(&new);
-    new.restorer.expect_line("restore site site-acme site-bolt", 0, &[]);
+    new.restorer.expect_line("restore site site-acme site-bolt --from=store", 0, &[]);
     for (site, _) in sites {
         assert_eq!(in_files(&new, site, "cat /files/text"), PASSWORD);
     }

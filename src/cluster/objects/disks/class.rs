@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 
+use super::volume::Volume;
 use crate::kinds::names::ANNOTATION_SHARED_STORAGE;
 
 /// The annotation that makes a StorageClass the default.
@@ -16,6 +17,18 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// an installation can choose the provisioner's name.
 const PLACES: [&str; 6] =
     ["sharename", "containername", "subdir", "sub-dir", "pathpattern", "subpathpattern"];
+/// The parameters that drivers put into a handle although each volume gets its own place there, in lower case.
+const CONTAINERS: [&str; 9] = [
+    "server",
+    "share",
+    "source",
+    "ondelete",
+    "filesystemid",
+    "resourcegroup",
+    "storageaccount",
+    "secretnamespace",
+    "subscriptionid",
+];
 /// The placeholders in such a parameter, in lower case.
 const VOLUME_NAME: [&str; 4] = ["pv.metadata.name", ".pv.name", ".pvname", ".pvc.uid"];
 const CLAIM_NAME: [&str; 2] = ["pvc.metadata.name", ".pvc.name"];
@@ -38,8 +51,9 @@ pub struct Class {
     pub sharing: Sharing,
     /// The parameter or annotation that causes the sharing.
     pub cause: String,
-    /// The values of all parameters.
-    pub values: Vec<String>,
+    pub parameters: Vec<(String, String)>,
+    /// Whether a user has said that each PVC gets its own storage.
+    pub is_declared_unshared: bool,
     /// Whether a volume is provisioned without regard to its Pod, in a zone that the provisioner chooses.
     pub binds_immediately: bool,
 }
@@ -61,8 +75,44 @@ impl Class {
             binds_immediately: live["volumeBindingMode"] != "WaitForFirstConsumer",
             sharing,
             cause,
-            values: parameters.as_object().into_iter().flatten().map(|(_, it)| text(it)).collect(),
+            parameters: parameters
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(key, it)| (key.clone(), text(it)))
+                .collect(),
+            is_declared_unshared: live["metadata"]["annotations"][ANNOTATION_SHARED_STORAGE]
+                == "false",
         }
+    }
+
+    /// Returns the parameters whose value is a part of a volume's handle.
+    pub fn parameters_in<'a>(&'a self, handle: &str) -> impl Iterator<Item = &'a (String, String)> {
+        let fields =
+            |text: &str| format!("/{}/", text.replace(['#', ':', '|', '@'], "/").trim_matches('/'));
+        let handle = fields(handle);
+        self.parameters.iter().filter(move |(_, it)| !it.is_empty() && handle.contains(&fields(it)))
+    }
+
+    /// Adds what a volume of the class shows. If its handle has an unknown parameter, that may name its place.
+    pub fn judged_by(mut self, volume: &Volume) -> Self {
+        let is_unknown = |key: &str| !CONTAINERS.contains(&key) && !PLACES.contains(&key);
+        let is_in_doubt =
+            volume.class == self.name && !self.is_declared_unshared && !volume.is_disk();
+        let found = volume
+            .handle()
+            .and_then(|it| self.parameters_in(it).find(|(key, _)| is_unknown(&key.to_lowercase())));
+
+        if let Some((key, _)) = found.cloned()
+            && is_in_doubt
+            && self.sharing < Sharing::Any
+        {
+            self.sharing = Sharing::Any;
+            self.cause = format!(
+                "the unknown parameter {key}; if it does, annotate it with {ANNOTATION_SHARED_STORAGE}=false"
+            );
+        }
+        self
     }
 
     pub fn provisions(&self) -> bool {
@@ -144,5 +194,27 @@ mod tests {
         }
         let declared = json!({"metadata": {"annotations": {ANNOTATION_SHARED_STORAGE: "true"}}});
         assert!(Class::of(&declared).shares_with_mover().is_some());
+    }
+
+    #[test]
+    fn an_unknown_parameter_in_a_handle_may_name_a_share() {
+        let is_shared = |parameters: Value, annotation: Value, fs_type: &str| {
+            let metadata =
+                json!({"name": "c", "annotations": {ANNOTATION_SHARED_STORAGE: annotation}});
+            let csi =
+                json!({"driver": "d", "volumeHandle": "nas#company#pvc-1", "fsType": fs_type});
+            let volume = Volume::of(&json!({"spec": {"storageClassName": "c", "csi": csi}}));
+            let class = Class::of(&json!({"metadata": metadata, "parameters": parameters}));
+            class.judged_by(&volume).shares_with_mover().is_some()
+        };
+
+        assert!(is_shared(json!({"folder": "company"}), Value::Null, ""));
+        assert!(!is_shared(json!({"folder": "company"}), json!("false"), ""));
+        assert!(!is_shared(json!({"folder": "company"}), Value::Null, "ext4"));
+        assert!(!is_shared(
+            json!({"server": "nas", "share": "/company", "tier": "com"}),
+            Value::Null,
+            ""
+        ));
     }
 }

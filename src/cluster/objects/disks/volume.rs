@@ -183,6 +183,16 @@ impl Volume {
             || is_on_one_node.iter().any(|it| affinity.contains(it))
     }
 
+    /// Returns its CSI handle, unless the driver is known to serve a share.
+    pub fn handle(&self) -> Option<&str> {
+        Some(self.storage.as_ref()?.strip_prefix("csi://")?.split_once('/')?.1)
+    }
+
+    /// Whether it is a whole disk, which no other volume can be.
+    pub fn is_disk(&self) -> bool {
+        (self.is_formatted || self.is_block) && self.handle().is_some()
+    }
+
     /// Returns why no workload may start on it.
     pub fn half_filled(&self) -> Option<String> {
         let (name, annotation) = (&self.name, names::ANNOTATION_HALF_FILLED);

@@ -127,7 +127,7 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
     deploy(&new, "reused", "customer-4", "new");
     let placeholder = new.volume_of("acme", "files").1;
     let plan = new.restorer.expect_line(
-        "restore all --dry-run",
+        "restore all --attach-disks --dry-run",
         3,
         &["another tenant", "Secret/acme/key", "deployed before"],
     );
@@ -135,7 +135,7 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
     assert!(plan.lines().nth(1) == Some("Failures:"), "{plan}");
 
     // The Site `slow` has no node, and keeps the fleet's Restore open.
-    new.restorer.expect_line("restore all --name fleet --no-wait", 0, &[]);
+    new.restorer.expect_line("restore all --attach-disks --name fleet --no-wait", 0, &[]);
     let fleet = new
         .admin
         .wait_until("restore fleet", "two failures", |it| it["status"]["sites"]["failed"] == 2);
@@ -159,6 +159,10 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
     assert!(new.admin.get("restore fleet")["status"]["completionTime"].is_null());
     assert_eq!(new.read(&placeholder, "text").as_deref(), Some("new\n"));
 
-    new.restorer.expect_line("restore site reused --replace --yes", 3, &["another tenant"]);
+    new.restorer.expect_line(
+        "restore site reused --attach-disks --replace --yes",
+        3,
+        &["another tenant"],
+    );
     assert_eq!(served(&new, "reused"), "new new");
 }

@@ -63,12 +63,22 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all node"]
 async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
+    protect_share("shareName").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all node"]
+async fn no_second_volume_is_created_for_a_share_with_an_unknown_parameter() {
+    protect_share("folder").await;
+}
+
+async fn protect_share(parameter: &str) {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_class(
         "share",
-        json!({"reclaimPolicy": "Retain", "parameters": {"shareName": "company"}}),
+        json!({"reclaimPolicy": "Retain", "parameters": {parameter: "company"}}),
     );
     let data = json!({"snapshots": true, "store": true, "withoutSnapshot": "Fail"});
     stage.create_site("acme", &json!({"data": data}));
@@ -77,7 +87,7 @@ async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
     step("a backup refuses the clone, and the ways that it names work");
     stage.start_backup("acme", "in-use");
     let refusal = condition(&stage.ended_backup("in-use"), "DataStored");
-    assert!(refusal.contains("shareName") && refusal.contains("withoutSnapshot"), "{refusal}");
+    assert!(refusal.contains(parameter) && refusal.contains("withoutSnapshot"), "{refusal}");
     scale_files(&stage, "acme", false);
     stage.back_up("acme", "stopped");
     scale_files(&stage, "acme", true);
