@@ -736,6 +736,13 @@ spec:
                           items:
                             type: string
                           type: array
+                        remainingClaims:
+                          description: |-
+                            For an App, the PVCs of its StatefulSets, as `namespace/name`. The purge leaves them and their data
+                            in place. Truncated to fit the status. Not in the digest.
+                          items:
+                            type: string
+                          type: array
                         runsOn:
                           description: |-
                             The top owners of the Pods that the hold cannot stop, as `Kind/namespace/name`. The retention window waits for

@@ -2749,6 +2749,13 @@ spec:
                           items:
                             type: string
                           type: array
+                        remainingClaims:
+                          description: |-
+                            For an App, the PVCs of its StatefulSets, as `namespace/name`. The purge leaves them and their data
+                            in place. Truncated to fit the status. Not in the digest.
+                          items:
+                            type: string
+                          type: array
                         runsOn:
                           description: |-
                             The top owners of the Pods that the hold cannot stop, as `Kind/namespace/name`. The retention window waits for
@@ -5455,6 +5462,12 @@ spec:
                 description: Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
                 nullable: true
                 properties:
+                  attachDisks:
+                    description: |-
+                      If true, a new cluster attaches the disks that the lost one has left, which have the newest files. Set it
+                      only if no Pod of that cluster runs any more, because two writers destroy a volume. Defaults to false.
+                    nullable: true
+                    type: boolean
                   from:
                     anyOf:
                     - enum:
@@ -6095,7 +6108,8 @@ spec:
                 (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) &&
                 (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) ==
                 (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) &&
-                oldSelf.data.skipSafetyBackup)
+                oldSelf.data.skipSafetyBackup) && (has(self.data) && has(self.data.attachDisks) && self.data.attachDisks) ==
+                (has(oldSelf.data) && has(oldSelf.data.attachDisks) && oldSelf.data.attachDisks)
             - message: >-
                 only rollback.confirm and rollback.prepareOnly can be changed; create a new
                 Restore

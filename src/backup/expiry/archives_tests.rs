@@ -306,3 +306,31 @@ fn the_last_backup_of_a_lost_site_expires_once_a_comparable_one_exists() {
         "a purge erases every earlier UID"
     );
 }
+
+#[test]
+fn no_backup_outlasts_the_final_one_of_a_purge() {
+    let mut all = vec![entry("u0", 0, None), entry("u1", 1, None), entry("u1", 2, Some(3650))];
+    all.extend([entry("u1", 3, Some(60)), entry("u2", 20, None)]);
+    all[0].site.name = "earlier-owner".into();
+    all[3].purpose = BackupPurpose::BeforeDeletion;
+    let expired = |all: &[CatalogueEntry], purges: &Purges, day| {
+        expired_on(&archives(all.to_vec()), &Owner::of(all, None, purges), &Needed::default(), day)
+    };
+
+    let mut purges = Purges {
+        sites: ["u1".to_owned()].into(),
+        times: Some([("u1".to_owned(), at(10 * DAY))].into()),
+        last_of_id: [("site-1".to_owned(), at(10 * DAY))].into(),
+        ..Purges::default()
+    };
+    assert_eq!(expired(&all, &purges, 70), ["b3"], "a release");
+
+    purges.deletions.insert("site-1".into(), [("acme".into(), at(10 * DAY))].into());
+    assert_eq!(expired(&all, &purges, 69), [""; 0]);
+    assert_eq!(expired(&all, &purges, 70), ["b1", "b2", "b3"]);
+    assert_eq!(expired(&all[..3], &purges, 39), [""; 0]);
+    assert_eq!(expired(&all[..3], &purges, 40), ["b1", "b2"]);
+
+    purges.restored.insert("site-1".into());
+    assert_eq!(expired(&all, &purges, 70), ["b3"]);
+}

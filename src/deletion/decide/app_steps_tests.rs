@@ -150,4 +150,10 @@ fn an_app_owns_the_pvcs_of_its_stateful_sets() {
     let live = facts.app("a", "wiki").unwrap();
     let own: Vec<&str> = live.claims().map(|c| c.name.as_str()).collect();
     assert_eq!(own, ["a/data-web-0", "a/data-web-12"]);
+
+    let remains = crate::kinds::PlanEntity::describe_remains(&[live.planned()]).unwrap();
+    assert!(
+        remains.contains("a/data-web-0, a/data-web-12") && remains.contains("backups of Site a"),
+        "{remains}"
+    );
 }

@@ -22,7 +22,20 @@ impl<'a> LiveEntity<'a> {
         self.claims_with_certainty().map(|(claim, _)| claim)
     }
 
-    /// Returns the same PVCs, each with whether it certainly belongs to the entity.
+    /// Names the PVCs that an App's StatefulSets have created. The purge deletes only what the App has applied.
+    pub(crate) fn remaining_claims(self) -> Vec<String> {
+        let Some(own) = self.own_uids() else { return vec![] };
+        let remains = |claim: &Claim| {
+            !own.contains(claim.precondition.uid.as_str())
+                && claim.owners.iter().all(|it| it.kind == "StatefulSet")
+        };
+        let all = self
+            .claims_with_certainty()
+            .filter(|(claim, is_certain)| *is_certain && remains(claim));
+        all.map(|(claim, _)| claim.name.clone()).collect()
+    }
+
+    /// Returns the PVCs of [`Self::claims`], each with whether it certainly belongs to the entity.
     fn claims_with_certainty(self) -> impl Iterator<Item = (&'a Claim, bool)> {
         let (own, site) = (self.own_uids(), self.site());
         let namespace = self.namespace().unwrap_or_default();

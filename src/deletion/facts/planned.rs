@@ -53,6 +53,7 @@ pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity 
         finalizers: vec![],
         serves: vec![],
         referenced_by: vec![],
+        remaining_claims: vec![],
         last_backup: None,
         last_drill: None,
         phase: EntityPhase::Planned,
@@ -185,6 +186,7 @@ impl<'a> LiveEntity<'a> {
                 .map(WithFinalizers::describe)
                 .collect(),
             referenced_by: self.referrers(),
+            remaining_claims: self.remaining_claims(),
             serves: self.serves().map(|backend| backend.summary.clone()).collect(),
             last_backup: status.and_then(|s| s.last_backup.clone()),
             last_drill: status.and_then(|s| s.last_drill.clone()),

@@ -59,6 +59,7 @@ fn leaf(entity: &PlanEntity) -> Value {
         finalizers: _,
         serves: _,
         referenced_by: _,
+        remaining_claims: _,
         last_backup: _,
         last_drill: _,
         phase: _,

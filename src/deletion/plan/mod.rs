@@ -322,7 +322,7 @@ fn shorten(entities: &mut [PlanEntity]) {
     for entity in &mut *entities {
         entity.disks.truncate(left);
         left -= entity.disks.len();
-        for names in [&mut entity.scratch, &mut entity.finalizers] {
+        for names in [&mut entity.scratch, &mut entity.finalizers, &mut entity.remaining_claims] {
             names.truncate(left);
             left -= names.len();
         }
@@ -340,6 +340,7 @@ fn shorten(entities: &mut [PlanEntity]) {
             entity.finalizers.clear();
             entity.serves.clear();
             entity.referenced_by.clear();
+            entity.remaining_claims.clear();
         }
     }
     if bytes_for(entities) > MAX_PLAN_BYTES {

@@ -142,6 +142,7 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
             more(referrers.len())
         ));
     }
+    warnings.extend(PlanEntity::describe_remains(entities));
     let finalizers: Vec<&String> = entities.iter().flat_map(|e| &e.finalizers).collect();
     if let Some(first) = finalizers.first() {
         warnings.push(format!(

@@ -1,5 +1,6 @@
 //! The plan of a DeletionRequest: the dry run result in `status.plan`.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -211,6 +212,10 @@ pub struct PlanEntity {
     /// name. Truncated to fit the status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub referenced_by: Vec<String>,
+    /// For an App, the PVCs of its StatefulSets, as `namespace/name`. The purge leaves them and their data
+    /// in place. Truncated to fit the status. Not in the digest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remaining_claims: Vec<String>,
     /// The newest verified backup when the plan was computed. Unset if there was none. The operator
     /// takes another backup before it deletes anything. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -260,6 +265,26 @@ impl PlanEntity {
             false => "",
         };
         (!all.is_empty()).then(|| format!("{}{kept}", listed(&all, 3)))
+    }
+
+    /// Says where the data of Apps still is after their purge.
+    pub fn describe_remains(entities: &[Self]) -> Option<String> {
+        let sites = BTreeSet::from_iter(
+            entities.iter().filter_map(|it| Some(it.site.as_ref()?.name.clone())),
+        );
+        let backups = format!(
+            "the backups of Site {} that were taken before the purge keep the App until they expire",
+            listed(&Vec::from_iter(sites.iter().cloned()), 3)
+        );
+
+        let claims =
+            Vec::from_iter(entities.iter().flat_map(|it| it.remaining_claims.iter().cloned()));
+        (!sites.is_empty()).then(|| match claims.is_empty() {
+            true => backups,
+            false => {
+                format!("the purge leaves the PVCs {} in place, and {backups}", listed(&claims, 3))
+            }
+        })
     }
 
     /// Says how much of the entities' data is in the backup store, and which PVCs are not. Returns `None`

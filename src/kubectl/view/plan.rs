@@ -151,6 +151,7 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
         "These objects refer to the targets and remain after the purge",
         collect(|entity| &entity.referenced_by),
     );
+    warn("Data remains", Vec::from_iter(PlanEntity::describe_remains(entities)));
     warn("These workloads keep running during the hold", collect(|entity| &entity.runs_on));
     warn(
         "These workloads lose their scratch volumes when the hold starts",

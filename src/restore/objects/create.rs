@@ -53,6 +53,7 @@ struct PreparedBody {
 }
 
 const FINISHED: &str = "not restored, because it had finished and would run again";
+const ORDERS_SNAPSHOTS: &str = "not restored, because it would take new snapshots of today's files";
 const NO_CONTENT: &str = "not restored, because its VolumeSnapshotContent is missing, was never ready, or is not known to belong to this site";
 
 impl ObjectWriter<'_> {
@@ -63,19 +64,24 @@ impl ObjectWriter<'_> {
         desired: &DesiredObject<'_>,
     ) -> Result<Option<(Reason, &'static str)>, WriteError> {
         let (key, uid) = (desired.key(), desired.item.uid.as_deref());
-        if self.would_run_again(kind, desired) {
-            return Ok(Some((Reason::NotRunAgain, FINISHED)));
+        if let Some(why) = self.would_run_again(kind, desired) {
+            return Ok(Some((Reason::NotRunAgain, why)));
         }
         let lacks_content = matches!(SpecialCase::of(key), Some(SpecialCase::VolumeSnapshot))
             && !self.can_bind_snapshot(key, uid, &desired.entry.object()).await?;
         Ok(lacks_content.then_some((Reason::SnapshotMissing, NO_CONTENT)))
     }
 
-    /// The object would briefly have no status, and its controller would run it again.
-    fn would_run_again(&self, kind: &Kind, desired: &DesiredObject<'_>) -> bool {
-        desired.item.ended
-            && self.needs_status_write(kind, desired.item)
-            && !rules::is_job(desired.key())
+    /// Returns why a controller would repeat the work of an object. It would briefly have no status.
+    fn would_run_again(&self, kind: &Kind, desired: &DesiredObject<'_>) -> Option<&'static str> {
+        let key = desired.key();
+        if key.is("groupsnapshot.storage.k8s.io", "VolumeGroupSnapshot") {
+            return desired.entry.object()["spec"]["source"]["selector"]
+                .is_object()
+                .then_some(ORDERS_SNAPSHOTS);
+        }
+        (desired.item.ended && self.needs_status_write(kind, desired.item) && !rules::is_job(key))
+            .then_some(FINISHED)
     }
 
     /// Creates a Site or App that was missing. Returns false if it exists by now. It is not
@@ -97,8 +103,8 @@ impl ObjectWriter<'_> {
         let (key, item) = (desired.key(), desired.item);
         let kind = self.kind(&item.api_version, key)?;
         let separate_status = self.needs_status_write(kind, item);
-        if self.would_run_again(kind, desired) {
-            return Ok(WriteOutcome::LeftOut(Reason::NotRunAgain, FINISHED.to_owned()));
+        if let Some(why) = self.would_run_again(kind, desired) {
+            return Ok(WriteOutcome::LeftOut(Reason::NotRunAgain, why.to_owned()));
         }
         let special = SpecialCase::of(key);
         let Some(mut body) = self.prepare_body(kind, special, desired, plan).await? else {

@@ -272,6 +272,38 @@ fn retained_until(
     owner: &Owner,
     needed: &Needed,
 ) -> Option<Time> {
+    let requested = requested_until(entry, index, owner, needed);
+    requested.into_iter().chain(end_after_purge(entry, index, owner, needed)).min()
+}
+
+/// The approvers of a purge have agreed to the retention of its final backup, so no earlier backup outlasts that one.
+fn end_after_purge(
+    entry: &CatalogueEntry,
+    index: &Index,
+    owner: &Owner,
+    needed: &Needed,
+) -> Option<Time> {
+    let is_final = |it: &CatalogueEntry| it.purpose == BackupPurpose::BeforeDeletion;
+    let purge = *owner
+        .deletions
+        .get(&entry.site.name)
+        .filter(|it| entry.time <= **it && !is_final(entry))?;
+    let earliest = purge.plus_seconds(TIERS_AFTER_PURGE_SECONDS);
+
+    let before = &index.entries[..index.entries.partition_point(|it| it.time <= purge)];
+    match before.iter().rfind(|it| is_final(it) && it.site.name == entry.site.name) {
+        Some(last) => Some(requested_until(last, index, owner, needed)?.max(earliest)),
+        None => Some(earliest),
+    }
+}
+
+/// Returns the latest time that a user, a schedule or a purge has set. `None` means forever.
+fn requested_until(
+    entry: &CatalogueEntry,
+    index: &Index,
+    owner: &Owner,
+    needed: &Needed,
+) -> Option<Time> {
     let backup = needed.backups.get(&entry.location);
     let mut after_purge = None;
     // A purge extends the time in the Backup object, which may have been lost before the store

@@ -17,6 +17,8 @@ pub struct Purges {
     pub times: Option<BTreeMap<String, Time>>,
     /// When a Site with each ID was last purged.
     pub last_of_id: BTreeMap<String, Time>,
+    /// When each Site was last deleted, by its ID and then its name. A release deletes nothing.
+    pub deletions: BTreeMap<String, BTreeMap<String, Time>>,
 }
 
 impl Purges {
@@ -40,6 +42,13 @@ impl Purges {
             if is_complete && purge.kind == TargetKind::Site && !open.contains(&purge.request_uid) {
                 purges.sites.insert(purge.uid.clone());
                 raise(&mut purges.last_of_id, &purge.id, purge.time);
+                if !purge.details.released {
+                    raise(
+                        purges.deletions.entry(purge.id.clone()).or_default(),
+                        &purge.name,
+                        purge.time,
+                    );
+                }
             }
         }
 
@@ -62,6 +71,8 @@ pub struct Owner {
     pub purge_times: Option<BTreeMap<String, Time>>,
     /// When a Site with this ID was last purged, unless it was restored since.
     pub last_purge: Option<Time>,
+    /// When each Site with this ID was last deleted, by name, unless the ID was restored since.
+    pub deletions: BTreeMap<String, Time>,
 }
 
 impl Owner {
@@ -86,7 +97,9 @@ impl Owner {
         let survived = live_site.as_ref().is_some_and(|(uid, _)| purges.sites.contains(uid));
         let last_purge = entries.first().and_then(|entry| purges.last_of_id.get(&entry.site.id));
         let last_purge = last_purge.copied().filter(|_| !restored && !survived);
-        Self { live_site, purged, restored, purge_times, last_purge }
+        let deletions = last_purge.and_then(|_| purges.deletions.get(&entries[0].site.id));
+        let deletions = deletions.cloned().unwrap_or_default();
+        Self { live_site, purged, restored, purge_times, last_purge, deletions }
     }
 
     /// Returns whether this backup's Site was purged and no Site has used its ID since.

@@ -1,10 +1,12 @@
 //! The everyday tasks of on-call, auditors, lawyers and the platform team. Each runs as a user who has
 //! only the documented role, and the documented commands run exactly as they are written.
 
+mod absent_operator;
 mod auto_adoption;
 mod cascades;
 mod earlier_decisions;
 mod erasure;
+mod group_snapshots;
 mod health;
 mod large;
 mod legal_hold;

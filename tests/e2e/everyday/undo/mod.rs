@@ -93,7 +93,7 @@ impl Office {
     }
 
     /// Waits until the operator has saved a position for the watch of a kind.
-    fn wait_for_journal(&self, kind: &str) {
+    pub(super) fn wait_for_journal(&self, kind: &str) {
         self.admin.wait_until("configmap reprieve-journal -n reprieve-system", kind, |it| {
             let coverage: Value =
                 serde_json::from_str(text(&it["data"]["coverage.v1.json"])).unwrap_or_default();
