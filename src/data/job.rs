@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::mover::restic::VOLUME;
-use super::queue::Rank;
+use super::queue::{MIN_MOVERS, Rank};
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
@@ -23,6 +23,9 @@ const MAX_COPY_SECONDS: i64 = 7 * 86_400;
 const STALL_FLAG: &str = "--stall-seconds=";
 /// A mover gets this many further attempts after a transient failure.
 const RETRIES: u32 = 2;
+/// A restore needs these, and any other mover needs fewer.
+pub const CAPABILITIES: [&str; 6] =
+    ["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
 
 /// The settings of the movers' Pods, which the Helm chart provides.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -52,6 +55,27 @@ impl MoverSettings {
         let mut selector = self.node_selector.clone();
         selector.insert("kubernetes.io/os".to_owned(), json!("linux"));
         selector
+    }
+
+    /// The tenant's selector wins, because its Pod must be able to use the volume.
+    pub(super) fn added_to(&self, placement: &Placement) -> Placement {
+        let mut selector = self.node_selector();
+        selector.extend(placement.node_selector.as_object().cloned().unwrap_or_default());
+        let tolerations = [&self.tolerations[..], &placement.tolerations].concat();
+        Placement { node_selector: selector.into(), tolerations, ..placement.clone() }
+    }
+
+    /// Builds a Job that asks for everything that a mover may need, for a dry run.
+    pub fn example(&self) -> Value {
+        let transfer = Transfer {
+            owner: Owner::backup("example", "example"),
+            subject: "example".to_owned(),
+            repository: Repository::new("example", "example"),
+            direction: Direction::Restore,
+            timeout_seconds: 1,
+            rank: Rank::default(),
+        };
+        transfer.job(self, &[], &Placement::default(), false)
     }
 
     /// Makes restic collect its garbage before the container reaches its memory limit.
@@ -145,7 +169,7 @@ impl Transfer {
             .then(|| format!("{STALL_FLAG}{}", self.timeout_seconds));
         let capabilities: &[&str] = match self.direction {
             Direction::Backup | Direction::Mount => &["DAC_OVERRIDE"],
-            Direction::Restore => &["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD"],
+            Direction::Restore => &CAPABILITIES,
             Direction::Check => &[],
             Direction::Clear => &["DAC_OVERRIDE", "FOWNER"],
         };
@@ -173,9 +197,7 @@ impl Transfer {
         let mut metadata =
             json!({ "labels": settings.pod_labels, "annotations": settings.pod_annotations });
         merge(&mut metadata["labels"], labels.clone());
-        // The tenant's selector wins, because its Pod must be able to use the volume.
-        let mut node_selector = settings.node_selector();
-        node_selector.extend(placement.node_selector.as_object().cloned().unwrap_or_default());
+        let placement = settings.added_to(placement);
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).chain(&stall).collect::<Vec<_>>()),
@@ -195,11 +217,12 @@ impl Transfer {
             "securityContext": { "runAsUser": 0, "runAsGroup": 0, "seccompProfile": { "type": "RuntimeDefault" } },
             "imagePullSecrets": settings.image_pull_secrets,
             "priorityClassName": settings.priority_class_name,
-            "nodeSelector": node_selector,
+            "nodeSelector": placement.node_selector,
             "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": placement.node_affinity } },
-            "tolerations": ([&settings.tolerations[..], &placement.tolerations].concat()),
+            "tolerations": placement.tolerations,
+            // Karpenter treats this preference as a rule, and starts a node for each Pod beyond the skew.
             "topologySpreadConstraints": [{
-                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname",
+                "maxSkew": MIN_MOVERS, "topologyKey": "kubernetes.io/hostname",
                 "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": { "matchLabels": labels },
             }],
             "containers": [container], "volumes": volumes,

@@ -29,7 +29,7 @@ pub mod ticket;
 pub mod volumes;
 pub mod watch;
 
-pub use job::{Direction, MoverSettings, Transfer};
+pub use job::{CAPABILITIES, Direction, MoverSettings, Transfer};
 pub use movers::{Movers, Progress};
 pub use new_repository::NewRepository;
 pub use queue::{Queue, Rank, Urgency};

@@ -25,6 +25,7 @@ use crate::cluster::objects::disks::snapshot_lists::select;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::untyped::{self, api_kind};
+use crate::cluster::runtime::schedule::hash;
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::names;
 use crate::store::{Placement, Repository, Store};
@@ -325,6 +326,23 @@ impl Movers {
             log,
             "a mover failed"
         );
+    }
+
+    /// Chooses a node on which a mover with this placement could run, so that its new volume is provisioned there.
+    ///
+    /// The bound volume then places the Pod, which needs no label of a driver. Some platforms refuse those.
+    pub async fn node_for(
+        &self,
+        transfer: &Transfer,
+        placement: &Placement,
+    ) -> Result<Option<String>> {
+        let Placement { node_selector, node_affinity, tolerations, .. } =
+            self.settings.added_to(placement);
+        let nodes = self.volumes.nodes(&self.ctx.client).await?;
+        let all = nodes.suitable(&node_selector, &node_affinity, &tolerations);
+
+        let chosen = (hash(&transfer.name()) as usize).checked_rem(all.len());
+        Ok(chosen.map(|index| all[index].to_owned()))
     }
 
     /// Creates the Job of a transfer whose turn it is. Its PVC must exist. `shared` means that the

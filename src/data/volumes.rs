@@ -116,13 +116,21 @@ fn claim(transfer: &Transfer, class: &Value, modes: &Value, size: &Value) -> Val
     transfer.object("v1", "PersistentVolumeClaim", json!({ "spec": spec }))
 }
 
+fn select_node(claim: &mut Value, node: Option<&str>) {
+    if let Some(node) = node {
+        claim["metadata"]["annotations"][SELECTED_NODE] = json!(node);
+    }
+}
+
 /// Provides a clone of the snapshot of the tenant's volume `source`. `unbound` has the volumes that name no PVC.
+/// A provisioner puts it within reach of `node`.
 pub async fn provide_clone(
     ctx: &Context,
     transfer: &Transfer,
     source: &Value,
     snapshot: &CataloguedSnapshot,
     unbound: &[Volume],
+    node: Option<&str>,
 ) -> Result<Availability> {
     let (spec, client) = (&source["spec"], &ctx.client);
     let name = spec["storageClassName"].as_str().unwrap_or_default();
@@ -139,6 +147,7 @@ pub async fn provide_clone(
     let mut claim =
         claim(transfer, &json!(name), &spec["accessModes"], &spec["capacity"]["storage"]);
     provision_from(&mut claim, &transfer.owner.snapshot_name(&staged.claim), snapshot.bytes);
+    select_node(&mut claim, node);
     match Supply::of(&claim["spec"], Some(&class), unbound).modes(&spec["accessModes"]) {
         Ok(modes) => claim["spec"]["accessModes"] = modes,
         Err(why) => return refuse(why),
@@ -200,8 +209,6 @@ pub async fn provide_empty(
     let mut claim = claim(transfer, &spec["storageClassName"], modes, size);
     claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
     claim["spec"]["selector"] = spec["selector"].clone();
-    if let Some(node) = node {
-        claim["metadata"]["annotations"][SELECTED_NODE] = json!(node);
-    }
+    select_node(&mut claim, node);
     untyped::create(&ctx.client, &claim).await
 }

@@ -46,8 +46,10 @@ fn describe(directory: &Path) -> BTreeMap<PathBuf, String> {
     let describe = |path: PathBuf| {
         let it = path.symlink_metadata().expect("a file");
         let content = it.is_file().then(|| hex(&Sha256::digest(fs::read(&path).expect("a file"))));
-        let mut note = [0; 16];
-        let note = lgetxattr(&path, "user.note", &mut note[..]).map(|n| note[..n].to_vec()).ok();
+        let note = ["user.note", "security.capability"].map(|name| {
+            let mut value = [0; 32];
+            lgetxattr(&path, name, &mut value[..]).map(|length| value[..length].to_vec()).ok()
+        });
         let (numbers, link) =
             ((it.uid(), it.gid(), it.mode(), it.nlink()), fs::read_link(&path).ok());
         let text =
@@ -85,6 +87,9 @@ fn owners_modes_links_xattrs_and_holes_survive() -> std::io::Result<()> {
         lchown(at(name), Some(owner), Some(owner + 1))?;
         fs::set_permissions(at(name), fs::Permissions::from_mode(mode))?;
     }
+    // The second revision of the format, with CAP_NET_BIND_SERVICE.
+    let capability = [0x0200_0001_u32, 1 << 10, 0, 0, 0].map(u32::to_le_bytes).concat();
+    setxattr(at("program"), "security.capability", &capability, XattrFlags::empty())?;
     let first = gateway.mover("acme", &source, &[], &["backup"]).copied();
 
     let target = volume(&gateway);

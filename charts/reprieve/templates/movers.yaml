@@ -36,6 +36,10 @@ spec:
         - {protocol: UDP, port: 5353}
 {{- end }}
 {{- if .Values.rbac.create }}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+---
+{{ .Files.Get "files/openshift.yaml" }}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -159,6 +159,7 @@ impl Copier<'_> {
             if snapshot.is_some() && copy.consistency == Some(Consistency::Stopped) {
                 let class = volume["spec"]["storageClassName"].as_str().unwrap_or_default();
                 let class = storage_class(&self.ctx.client, class).await?;
+                let class = class.map(|it| it.judged_by(&Volume::of(&volume)));
                 snapshot.take_if(|_| class.is_some_and(|it| it.shares_with_mover().is_some()));
             }
             return Ok(Some((volume, snapshot)));
@@ -286,8 +287,16 @@ impl Copier<'_> {
         if let Some(snapshot) = &snapshot {
             copy.time = snapshot.time.or(copy.time);
             let all = self.movers.volumes.cheap(&self.ctx.client).await?;
-            match volumes::provide_clone(self.ctx, transfer, &source, snapshot, all.of(None))
-                .await?
+            let near = self.node_for_clone(copy, transfer, &source).await?;
+            match volumes::provide_clone(
+                self.ctx,
+                transfer,
+                &source,
+                snapshot,
+                all.of(None),
+                near.as_deref(),
+            )
+            .await?
             {
                 Availability::Ready => {}
                 Availability::Missing(why) => return refuse(why),
@@ -324,20 +333,28 @@ impl Copier<'_> {
         if self.was_interrupted(copy).await? {
             args.push("--resume".to_owned());
         }
-        let mut placement = placement::of_mover(self.placement(copy).await?, &source, node);
-        if snapshot.is_some() && !self.clone_follows(&Volume::of(&source)).await? {
-            placement.node_affinity = Value::Null;
-        }
+        let placement = placement::of_mover(self.placement(copy).await?, node);
         self.movers.start(transfer, &args, &placement, snapshot.is_none()).await
     }
 
-    /// Whether a clone is provisioned where the tenant's volume is. Otherwise the clone places its mover.
-    async fn clone_follows(&self, source: &Volume) -> Result<bool> {
-        let client = &self.ctx.client;
-        // A snapshot may outlive the zone of its volume.
-        Ok(source.node_affinity.is_some()
-            && storage_class(client, &source.class).await?.is_some_and(|it| !it.binds_immediately)
-            && !self.movers.volumes.is_unreachable(client, source).await?)
+    /// Returns a node that can reach the tenant's volume, unless the class chooses the place itself. There may be
+    /// none, because a snapshot can outlive the zone of its volume.
+    async fn node_for_clone(
+        &self,
+        copy: &DataCopy,
+        transfer: &Transfer,
+        source: &Value,
+    ) -> Result<Option<String>> {
+        let node_affinity = source["spec"]["nodeAffinity"]["required"].clone();
+        let class = source["spec"]["storageClassName"].as_str().unwrap_or_default();
+        if node_affinity.is_null()
+            || storage_class(&self.ctx.client, class).await?.is_none_or(|it| it.binds_immediately)
+        {
+            return Ok(None);
+        }
+
+        let mover = placement::of_mover(self.placement(copy).await?, None);
+        self.movers.node_for(transfer, &Placement { node_affinity, ..mover }).await
     }
 
     /// Describes finished copies for the catalogue, or returns why the store does not have them. A

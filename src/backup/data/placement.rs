@@ -54,14 +54,15 @@ fn users(pod: &Value) -> Vec<(String, User)> {
     claims.iter().map(user).collect()
 }
 
-/// Places a mover where the tenant's volume is usable, or on the `node` that has it attached.
-pub fn of_mover(tenant: Placement, volume: &Value, node: Option<&str>) -> Placement {
-    let node_affinity = match node {
-        Some(node) => {
-            let name = json!({ "key": "metadata.name", "operator": "In", "values": [node] });
-            json!({ "nodeSelectorTerms": [{ "matchFields": [name] }] })
-        }
-        None => volume["spec"]["nodeAffinity"]["required"].clone(),
-    };
-    Placement { node_affinity, tolerations: tenant.tolerations, ..Placement::default() }
+/// Places a mover on the `node` that has its volume attached. Without one, the volume places it.
+pub fn of_mover(tenant: Placement, node: Option<&str>) -> Placement {
+    let node_affinity = node.map(|node| {
+        let name = json!({ "key": "metadata.name", "operator": "In", "values": [node] });
+        json!({ "nodeSelectorTerms": [{ "matchFields": [name] }] })
+    });
+    Placement {
+        node_affinity: node_affinity.into(),
+        tolerations: tenant.tolerations,
+        ..Placement::default()
+    }
 }

@@ -20,6 +20,25 @@ pub fn objects(image: &str) -> Vec<Value> {
     [gateway(image, &labels), movers_namespace(&labels), movers_permissions()].concat()
 }
 
+/// Admits the movers on OpenShift, whose own constraints would either refuse them or allow much more.
+pub fn openshift_constraint() -> Value {
+    let any = json!({ "type": "RunAsAny" });
+    json!({
+        "apiVersion": "security.openshift.io/v1", "kind": "SecurityContextConstraints",
+        "metadata": { "name": MOVERS_ROLE },
+        "users": [format!("system:serviceaccount:{DATA_NAMESPACE}:default")],
+        "allowHostDirVolumePlugin": false, "allowHostIPC": false, "allowHostNetwork": false,
+        "allowHostPID": false, "allowHostPorts": false,
+        "allowPrivilegedContainer": false, "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
+        "allowedCapabilities": crate::data::CAPABILITIES, "requiredDropCapabilities": ["ALL"],
+        "runAsUser": any, "supplementalGroups": any, "seLinuxContext": { "type": "MustRunAs" },
+        // Any other strategy gives the Pod an `fsGroup`, which changes the owners of the tenant's files.
+        "fsGroup": any,
+        "seccompProfiles": ["runtime/default"],
+        "volumes": ["emptyDir", "persistentVolumeClaim", "secret"],
+    })
+}
+
 fn gateway(image: &str, labels: &Value) -> Vec<Value> {
     let metadata = json!({ "name": GATEWAY, "namespace": OPERATOR_NAMESPACE, "labels": labels });
     let replicas = chart_defaults()["data"]["gateway"]["minReplicas"].take();

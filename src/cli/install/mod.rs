@@ -52,7 +52,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) fn chart_defaults() -> Value {
+pub(crate) fn chart_defaults() -> Value {
     serde_saphyr::from_str(VALUES).expect("values.yaml is valid")
 }
 
@@ -108,7 +108,11 @@ pub fn files() -> Vec<Generated> {
         kustomization("deploy", json!({ "resources": resources() })),
         kustomization("deploy/before-1.36", without(admission().into_iter().filter(mutates))),
         kustomization("deploy/without-gateway", without(gateway::objects(workload::IMAGE))),
-        kustomization("deploy/openshift", json!({ "patches": without_ids() })),
+        kustomization(
+            "deploy/openshift",
+            json!({ "patches": without_ids(), "resources": ["movers.yaml"] }),
+        ),
+        generated("deploy/openshift/movers.yaml", &[gateway::openshift_constraint()]),
     ];
     // Helm creates the namespace. It stays out of the chart so that an uninstall cannot delete it.
     let mut permissions = rbac();
@@ -128,6 +132,7 @@ pub fn files() -> Vec<Generated> {
         ("admission-enforce", enforce),
         ("admission-warn", warn),
         ("mutation", mutation),
+        ("openshift", vec![gateway::openshift_constraint()]),
         ("drill", values(vec![monthly_drill()])),
         ("alerts", vec![rules::prometheus_rule(rules::RUNBOOKS)]),
     ];

@@ -244,6 +244,7 @@ fn restore(
         &args.id,
         "--include-xattr=user.*",
         "--include-xattr=system.posix_acl_*",
+        "--include-xattr=security.capability",
     ];
     let include = |path: &String| {
         let escaped = |c| ['*', '?', '[', '\\'].contains(&c).then_some('\\').into_iter().chain([c]);

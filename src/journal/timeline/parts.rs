@@ -94,7 +94,12 @@ impl Draft {
         }
         let is_its =
             matches!(&first.writer, Writer::Manager(name) if deleted.managers.contains(name));
-        may_prune && is_its && event.position > first.position && event.earliest.is_none()
+        // Resource versions have an order only within one resource.
+        let is_later = match event.key.is(&first.key.group, &first.key.kind) {
+            true => event.position > first.position,
+            false => event.time >= first.time,
+        };
+        may_prune && is_its && is_later && event.earliest.is_none()
     }
 }
 

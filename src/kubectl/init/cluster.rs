@@ -35,7 +35,7 @@ const NODES_PER_GATEWAY: usize = 5;
 pub type Entries = BTreeMap<String, Vec<u8>>;
 
 /// Fails if the cluster is too old, or if the user could not install the chart.
-pub async fn check(session: &Session) -> Result<()> {
+pub async fn check(session: &Session, has_movers: bool) -> Result<()> {
     let client = &session.client;
     let version = with_operation(client.apiserver_version().await, "read the cluster's version")?;
     // Managed clusters append a plus sign.
@@ -50,6 +50,9 @@ pub async fn check(session: &Session) -> Result<()> {
     require::<CustomResourceDefinition>(client, "create", "", "cluster-admin").await?;
     require::<ValidatingAdmissionPolicy>(client, "create", "", "cluster-admin").await?;
     require::<ClusterRoleBinding>(client, "create", "", "cluster-admin").await?;
+    for warning in super::dry_run::check(client, has_movers).await? {
+        eprintln!("Warning: {}", crate::cli::text::printable(&warning));
+    }
     eprintln!(
         "The cluster runs Kubernetes {}, and you may install the chart.",
         version.git_version

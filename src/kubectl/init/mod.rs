@@ -4,6 +4,7 @@
 
 mod cluster;
 mod credentials;
+mod dry_run;
 mod keys;
 mod store_access;
 
@@ -120,7 +121,7 @@ impl VolumeCopies {
 pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     args.check()?;
     let provider = args.bucket().map(credentials::provider).transpose()?;
-    cluster::check(session).await?;
+    cluster::check(session, VolumeCopies::new(args).has_movers).await?;
 
     let in_cluster = cluster::secret(session, KEYS_SECRET).await?;
     let keys = KeyFiles::find_or_generate(&args.keys_dir, in_cluster.as_ref())?;

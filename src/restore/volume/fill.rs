@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 use super::facts::{Facts, Operation, Stop, Unusable};
 use super::provider::Provider;
 use super::sizes;
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::request_verification;
-use crate::cluster::runtime::schedule::hash;
 use crate::data::handover::{Recipient, hand_over, handed_over};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
+use crate::data::supply::Supply;
 use crate::data::volumes::Filled;
 use crate::data::{Direction, Movers, Progress, Transfer, cleanup, volumes};
 use crate::kinds::Reason;
@@ -225,33 +226,33 @@ impl Provider<'_> {
         Ok(if bytes(&capacity) > bytes(requested) { capacity } else { requested.clone() })
     }
 
-    /// A class with `Immediate` binding ignores the mover, so this returns a node for its volume to follow.
-    /// The bound volume then places the mover, which keeps only the constraints of the tenant's Pod.
+    /// Returns a node for a new volume that follows another one, or whose class ignores the mover because it binds
+    /// immediately. The bound volume then places the mover.
     async fn node_for_volume(
         &self,
         fill: &Fill<'_>,
+        movers: &Movers,
         placement: &mut Placement,
     ) -> Result<Option<String>, Stop> {
-        let client = &self.ctx.client;
-        if placement.node_selector.is_null() && placement.node_affinity.is_null()
-            || !class_for(client, &fill.manifest["spec"])
-                .await?
-                .is_some_and(|it| it.binds_immediately)
+        let follows = placement.node_affinity != fill.copy.placement.node_affinity;
+        let is_free = placement.node_selector.is_null() && placement.node_affinity.is_null();
+        let needs_node = |class: Class| {
+            class.provisions()
+                && (class.binds_immediately
+                    || follows && fill.facts.cluster.supply != Supply::Spare)
+        };
+        if is_free
+            || !class_for(&self.ctx.client, &fill.manifest["spec"]).await?.is_some_and(needs_node)
         {
             return Ok(None);
         }
 
-        let nodes = self.index.nodes(client).await?;
-        let Placement { node_selector, node_affinity, tolerations, .. } = placement;
-        let all = nodes.suitable(node_selector, node_affinity, tolerations);
-        // The mover then keeps all constraints, so that it cannot fill a volume in the wrong zone.
-        if all.is_empty() {
-            return Ok(None);
+        // Without a node, the mover keeps all constraints, so that it cannot fill a volume in the wrong zone.
+        let node = movers.node_for(&fill.transfer, placement).await?;
+        if follows && node.is_some() {
+            placement.node_affinity = Value::Null;
         }
-
-        let node = all[hash(&fill.transfer.name()) as usize % all.len()].to_owned();
-        *placement = fill.copy.placement.clone();
-        Ok(Some(node))
+        Ok(node)
     }
 
     async fn provide_volume(
@@ -261,6 +262,7 @@ impl Provider<'_> {
         placement: &mut Placement,
     ) -> Result<Result<(), String>, Stop> {
         if let Some(target) = &fill.target {
+            placement.node_affinity = Value::Null;
             return Ok(volumes::provide_alias(self.ctx, &fill.transfer, target).await.map(Ok)?);
         }
         let modes = match fill.facts.cluster.supply.modes(&fill.manifest["spec"]["accessModes"]) {
@@ -272,7 +274,7 @@ impl Provider<'_> {
             return Err(waiting("waiting for the deletion of the volume that was too small"));
         }
 
-        let node = self.node_for_volume(fill, placement).await?;
+        let node = self.node_for_volume(fill, movers, placement).await?;
         let larger = movers.larger_volumes.lock().get(&fill.transfer.name()).copied();
         let size = match larger {
             Some(bytes) => json!(format_bytes(bytes)),

@@ -11,6 +11,8 @@ use crate::store::error_hints::describe;
 const CONTENT: Bytes =
     Bytes::from_static(b"Reprieve has tested this store. You can delete this file.\n");
 
+const MIN_PART_BYTES: usize = 5 << 20;
+
 /// What Reprieve cannot guarantee in a store that ignores conditional writes.
 pub const WITHOUT_CONDITIONS: &str = "the store does not enforce conditional writes. Reprieve looks for a file before \
     it creates one, but two clusters or operators that write at the same moment can replace each other's ownership \
@@ -69,10 +71,14 @@ impl Store {
         Ok(())
     }
 
-    /// The last part of an upload may have any size, so one small part is enough.
+    /// Only a second part shows how the store combines checksums. The first must have the minimum size.
     async fn upload_in_parts(&self, file: &Path) -> Result<(), Error> {
+        let mut first = CONTENT.to_vec();
+        first.resize(MIN_PART_BYTES, b'\n');
+
         let mut parts = self.objects.put_multipart(file).await?;
-        if let Err(error) = parts.put_part(CONTENT.into()).await {
+        let both = [first.into(), CONTENT.into()].map(|part| parts.put_part(part));
+        if let Err(error) = futures::future::try_join_all(both).await {
             let _ = parts.abort().await;
             return Err(error);
         }

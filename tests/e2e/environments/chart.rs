@@ -113,6 +113,18 @@ fn openshift_assigns_the_ids_unless_they_are_set() {
     for pod in Rendered::with(Some("openshift.yaml"), &[openshift]).pods() {
         assert_eq!(pod["spec"]["securityContext"], restricted);
     }
+    let constraints = |flags| {
+        Rendered::with(None, flags)
+            .0
+            .into_iter()
+            .filter(|it| it["kind"] == "SecurityContextConstraints")
+    };
+    let (flags, mover) = ([openshift], reprieve::data::MoverSettings::default().example());
+    let needed = &mover["spec"]["template"]["spec"]["containers"][0]["securityContext"]["capabilities"]
+        ["add"];
+    assert_eq!(&constraints(&flags).next().expect("a constraint")["allowedCapabilities"], needed);
+    assert_eq!(constraints(&[]).count(), 0);
+
     let own = Rendered::with(None, &[openshift, "--set=podSecurityContext.fsGroup=1000700000"]);
     assert_eq!(own.pods()[0]["spec"]["securityContext"]["fsGroup"], 1_000_700_000);
     assert_eq!(Rendered::with(None, &[]).pods()[0]["spec"]["securityContext"]["runAsUser"], 65532);

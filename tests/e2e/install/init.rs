@@ -230,3 +230,56 @@ async fn back_up(s3: &S3, keys: &Path) {
     copy.current_dir(sandbox.store_dir()).args(["-r", "sites", "policies"]);
     assert!(copy.arg(s3.bucket().join("reprieve")).status().unwrap().success());
 }
+
+/// Refuses what AKS Automatic or GKE Autopilot may refuse.
+fn platform_rule(group: &str, resource: &str) -> String {
+    format!(
+        "{{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {{name: {resource}}}, spec: {{
+  matchConstraints: {{resourceRules: [{{apiGroups: [{group}], apiVersions: [v1], operations: [CREATE], resources: [{resource}]}}]}},
+  validations: [{{expression: 'false', message: not on this platform}}]}}}}
+---
+{{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {{name: {resource}}},
+  spec: {{policyName: {resource}, validationActions: [Deny]}}}}"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn init_finds_what_a_platform_refuses() {
+    let Some(s3) = S3::start() else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
+    let home = tempfile::tempdir().unwrap();
+    let laptop = Laptop { sandbox: &sandbox, s3: &s3, home: home.path(), variables: vec![] };
+    let admin = User::admin(&sandbox);
+    let refuse = |group, resource, example: &str| {
+        admin.apply(&platform_rule(group, resource)).expect_ok();
+        let probe = format!("create {example} --dry-run=server");
+        admin.wait_until("namespace default", "the rule", |_| !admin.kubectl(&probe).ok);
+    };
+    let args = format!("{STORE} --secret-manifests");
+
+    // A cloud's owner has only the verbs that Kubernetes defines.
+    let verbs = "[get, list, watch, create, update, patch, delete, escalate, bind]";
+    admin.set_up(&format!(
+        "{{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {{name: owner}}, rules: [{{apiGroups: ['*'], resources: ['*'], verbs: {verbs}}}]}}"
+    ));
+    admin.kubectl("create clusterrolebinding owner --clusterrole=owner --user=owner").expect_ok();
+    laptop.init(
+        &format!("{args} --as owner"),
+        0,
+        &["cannot upgrade", "cannot weaken", "cannot approve"],
+    );
+
+    refuse("batch", "jobs", "job probe --image=probe");
+    laptop.init(&args, 0, &["refuses a mover", "not on this platform"]);
+
+    refuse(
+        "rbac.authorization.k8s.io",
+        "clusterroles",
+        "clusterrole probe --verb=get --resource=pods",
+    );
+    laptop.init(&args, 1, &["refuses the ClusterRole reprieve", "not on this platform"]);
+
+    let installed = admin.get("clusterroles,validatingadmissionpolicies,jobs")["items"].to_string();
+    assert!(!installed.contains("reprieve"));
+}

@@ -110,7 +110,7 @@ impl Loop for Reader {
         let is_on = !coverage.lock().changes.since.is_empty();
         if is_on && Instant::now() >= self.probe_due {
             let error = probe(&ctx.client).await.err().and_then(|it| it.error());
-            ctx.failures().record(Self::NAME, "Namespace", error.as_ref());
+            ctx.failures().record(Self::NAME, "Lease", error.as_ref());
             self.probe_due = Instant::now() + if error.is_some() { TICK } else { PROBE_INTERVAL };
         }
         ctx.failures().retain(Self::NAME, |_, attempt| is_on && attempt.elapsed() < PROBE_INTERVAL);
@@ -249,15 +249,22 @@ fn only_object(mut list: Value, kind: &Kind, uid: &str, version: u64) -> Result<
     Ok(object)
 }
 
-/// Finds an API server without a history before the first change does.
+/// Finds an API server without a history before the first change does. A list repeats the requested version even if
+/// the database has ignored it, so this asks for the leader's Lease as it was before its last renewal.
 async fn probe(client: &Client) -> Result<(), Missing> {
-    let kind = api_kind("v1", "Namespace", "namespaces", false);
-    let key = ObjectKey::new("", "Namespace", None, names::OPERATOR_NAMESPACE);
-    let latest = revision_of(&list(client, &kind, &key, None).await?);
-    let earlier = latest.and_then(|it| it.checked_sub(1)).ok_or(Missing::Unsupported)?;
+    let kind = api_kind("coordination.k8s.io/v1", "Lease", "leases", true);
+    let key = ObjectKey::new(
+        "coordination.k8s.io",
+        "Lease",
+        Some(names::OPERATOR_NAMESPACE),
+        names::LEASE,
+    );
+    let read =
+        async |version| Ok(revision_of(&list(client, &kind, &key, version).await?["items"][0]));
 
-    let answered = revision_of(&list(client, &kind, &key, Some(earlier)).await?);
-    if answered == Some(earlier) { Ok(()) } else { Err(Missing::Unsupported) }
+    let Some(latest) = read(None).await? else { return Ok(()) };
+    let earlier = read(Some(latest.saturating_sub(1))).await?;
+    if earlier < Some(latest) { Ok(()) } else { Err(Missing::Unsupported) }
 }
 
 /// Lists one name, because a GET cannot ask for an exact version.
