@@ -63,7 +63,8 @@ spec:
             properties:
               keepUntilTime:
                 description: |-
-                  The archive is kept at least until this time. The time can be extended but not shortened.
+                  The archive is kept at least until this time. The time can be extended but not shortened. After a purge
+                  of the Site, no backup outlasts the final one, so extend that one or place a legal hold.
                   Example: `2026-12-24T18:00:00Z`.
                 format: date-time
                 nullable: true

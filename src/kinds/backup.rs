@@ -92,7 +92,8 @@ pub struct BackupSpec {
     /// `Manual`. Immutable.
     #[serde(default, deserialize_with = "nullable::or_default")]
     pub purpose: BackupPurpose,
-    /// The archive is kept at least until this time. The time can be extended but not shortened.
+    /// The archive is kept at least until this time. The time can be extended but not shortened. After a purge
+    /// of the Site, no backup outlasts the final one, so extend that one or place a legal hold.
     /// Example: `2026-12-24T18:00:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_until_time: Option<Time>,

@@ -95,7 +95,7 @@ pub struct Args {
     skip_safety_backup: bool,
     /// In a new cluster, attach the disks of the lost one, which have the newest files. No Pod of that cluster
     /// may run any more.
-    #[arg(long, conflicts_with = "from")]
+    #[arg(long)]
     attach_disks: bool,
     /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]

@@ -283,11 +283,12 @@ impl Copier<'_> {
         let driver =
             source["spec"]["csi"]["driver"].as_str().or(snapshot.as_ref().map(|it| &*it.driver));
         args.extend(driver.map(|it| format!("--driver={it}")));
-        let mut node = None;
+        let (mut node, mut affinity) = (None, Value::Null);
         if let Some(snapshot) = &snapshot {
             copy.time = snapshot.time.or(copy.time);
             let all = self.movers.volumes.cheap(&self.ctx.client).await?;
-            let near = self.node_for_clone(copy, transfer, &source).await?;
+            let near;
+            (near, affinity) = self.place_clone(copy, transfer, &source).await?;
             match volumes::provide_clone(
                 self.ctx,
                 transfer,
@@ -333,28 +334,40 @@ impl Copier<'_> {
         if self.was_interrupted(copy).await? {
             args.push("--resume".to_owned());
         }
-        let placement = placement::of_mover(self.placement(copy).await?, node);
+        let mut placement = placement::of_mover(self.placement(copy).await?, node);
+        if snapshot.is_some() {
+            placement.node_affinity = affinity;
+        }
         self.movers.start(transfer, &args, &placement, snapshot.is_none()).await
     }
 
-    /// Returns a node that can reach the tenant's volume, unless the class chooses the place itself. There may be
-    /// none, because a snapshot can outlive the zone of its volume.
-    async fn node_for_clone(
+    /// Returns the node for a clone that must be near the tenant's volume. If none accepts a mover now, returns
+    /// the affinity with which the mover waits for one.
+    async fn place_clone(
         &self,
         copy: &DataCopy,
         transfer: &Transfer,
         source: &Value,
-    ) -> Result<Option<String>> {
-        let node_affinity = source["spec"]["nodeAffinity"]["required"].clone();
-        let class = source["spec"]["storageClassName"].as_str().unwrap_or_default();
-        if node_affinity.is_null()
-            || storage_class(&self.ctx.client, class).await?.is_none_or(|it| it.binds_immediately)
-        {
-            return Ok(None);
+    ) -> Result<(Option<String>, Value)> {
+        if !self.clone_follows(&Volume::of(source)).await? {
+            return Ok((None, Value::Null));
         }
 
-        let mover = placement::of_mover(self.placement(copy).await?, None);
-        self.movers.node_for(transfer, &Placement { node_affinity, ..mover }).await
+        let mut wanted = placement::of_mover(self.placement(copy).await?, None);
+        wanted.node_affinity = source["spec"]["nodeAffinity"]["required"].clone();
+        Ok(match self.movers.node_for(transfer, &wanted).await? {
+            Some(node) => (Some(node), Value::Null),
+            None => (None, wanted.node_affinity),
+        })
+    }
+
+    /// Whether a clone is provisioned where the tenant's volume is. Otherwise the clone places its mover.
+    async fn clone_follows(&self, source: &Volume) -> Result<bool> {
+        let client = &self.ctx.client;
+        // A snapshot may outlive the zone of its volume.
+        Ok(source.node_affinity.is_some()
+            && storage_class(client, &source.class).await?.is_some_and(|it| !it.binds_immediately)
+            && !self.movers.volumes.is_unreachable(client, source).await?)
     }
 
     /// Describes finished copies for the catalogue, or returns why the store does not have them. A

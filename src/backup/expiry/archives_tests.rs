@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::backup::expiry::decide::may_remove;
 use crate::backup::expiry::facts::Kept;
 use crate::kinds::{BackupPurpose, HeldBackup, Time};
+use crate::store::Documents;
 use crate::store::expiry::archives::*;
 use crate::store::expiry::{Owner, Purges};
 use crate::store::fixtures::catalogued;
@@ -307,30 +308,42 @@ fn the_last_backup_of_a_lost_site_expires_once_a_comparable_one_exists() {
     );
 }
 
+/// The ledger of purges, each with its day and whether it is a release, and of restores.
+fn ledger(purges: &[(&str, i64, bool)], restores: &[i64]) -> Purges {
+    fn documents<T: serde::de::DeserializeOwned>(all: Vec<serde_json::Value>) -> Documents<T> {
+        Documents { good: serde_json::from_value(all.into()).unwrap(), refused: vec![] }
+    }
+    let purge = |(uid, day, released): &(&str, i64, bool)| {
+        json!({
+            "format": "", "kind": "Site", "id": "site-1", "name": "acme", "uid": uid, "time": at(day * DAY),
+            "request": "", "requestUid": "", "digest": "", "requestedBy": "", "approvedBy": [], "released": released,
+        })
+    };
+    let restore = |day: &i64| json!({"format": "", "id": "site-1", "time": at(day * DAY), "restore": "", "restoreUid": ""});
+
+    let (purges, restores) =
+        (purges.iter().map(purge).collect(), restores.iter().map(restore).collect());
+    Purges::of(&documents(purges), &documents(restores), &Default::default())
+}
+
 #[test]
 fn no_backup_outlasts_the_final_one_of_a_purge() {
-    let mut all = vec![entry("u0", 0, None), entry("u1", 1, None), entry("u1", 2, Some(3650))];
-    all.extend([entry("u1", 3, Some(60)), entry("u2", 20, None)]);
-    all[0].site.name = "earlier-owner".into();
+    let mut all = vec![entry("u0", 0, None), entry("u1", 2, None), entry("u1", 3, Some(3650))];
+    all.extend([entry("u1", 4, Some(60)), entry("u2", 20, None)]);
     all[3].purpose = BackupPurpose::BeforeDeletion;
     let expired = |all: &[CatalogueEntry], purges: &Purges, day| {
         expired_on(&archives(all.to_vec()), &Owner::of(all, None, purges), &Needed::default(), day)
     };
 
-    let mut purges = Purges {
-        sites: ["u1".to_owned()].into(),
-        times: Some([("u1".to_owned(), at(10 * DAY))].into()),
-        last_of_id: [("site-1".to_owned(), at(10 * DAY))].into(),
-        ..Purges::default()
-    };
-    assert_eq!(expired(&all, &purges, 70), ["b3"], "a release");
+    // The first Site was released, and the third is a later tenant.
+    let purged = ledger(&[("u0", 1, true), ("u1", 10, false)], &[]);
+    assert_eq!(expired(&all, &purged, 69), [""; 0]);
+    assert_eq!(expired(&all, &purged, 70), ["b2", "b3", "b4"]);
+    assert_eq!(expired(&all[..3], &purged, 39), [""; 0]);
+    assert_eq!(expired(&all[..3], &purged, 40), ["b2", "b3"]);
 
-    purges.deletions.insert("site-1".into(), [("acme".into(), at(10 * DAY))].into());
-    assert_eq!(expired(&all, &purges, 69), [""; 0]);
-    assert_eq!(expired(&all, &purges, 70), ["b1", "b2", "b3"]);
-    assert_eq!(expired(&all[..3], &purges, 39), [""; 0]);
-    assert_eq!(expired(&all[..3], &purges, 40), ["b1", "b2"]);
-
-    purges.restored.insert("site-1".into());
-    assert_eq!(expired(&all, &purges, 70), ["b3"]);
+    assert_eq!(expired(&all, &ledger(&[("u1", 10, true)], &[]), 70), ["b4"], "a release");
+    assert_eq!(expired(&all, &ledger(&[("u1", 10, false)], &[15]), 70), ["b4"], "a restore");
+    let released_later = ledger(&[("u1", 10, false), ("u2", 30, true)], &[15]);
+    assert_eq!(expired(&all, &released_later, 70), ["b4"]);
 }

@@ -176,6 +176,7 @@ pub async fn site(
     let due = entries.iter().filter(|entry| {
         let tiers = archives::tiers_until(entry, &index, &owner).map(|(_, until)| until);
         tiers.chain(entry.keep_until_time).all(|until| until < now)
+            || owner.deletion_of(entry).is_some()
     });
     let names = due.map(|entry| entry.backup.clone()).collect();
     let mut backups: Vec<Backup> =

@@ -347,7 +347,7 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
     if survey.sites > 0 {
         eprintln!(
             "Only one cluster can write to a store. To recover a lost cluster, then run `kubectl \
-             reprieve restore all`. See \
+             reprieve restore all --from=store`. To attach its disks instead, see \
              docs/disaster-recovery.md"
         );
     }

@@ -128,7 +128,9 @@ pub fn without_disk(facts: &Facts) -> &'static str {
     match (&facts.backup.copy, &facts.backup.snapshot) {
         (Some(_), _) => "For the files of the backup, add --from=store",
         (None, Some(_)) => "For the files of the backup, add --from=snapshot",
-        (None, None) => "For an empty volume, add --from=store --accept-data-loss",
+        (None, None) => {
+            "For an empty volume, restore only this Site with --from=store --accept-data-loss, which empties each of its PVCs that has no copy"
+        }
     }
 }
 

@@ -284,14 +284,10 @@ fn end_after_purge(
     needed: &Needed,
 ) -> Option<Time> {
     let is_final = |it: &CatalogueEntry| it.purpose == BackupPurpose::BeforeDeletion;
-    let purge = *owner
-        .deletions
-        .get(&entry.site.name)
-        .filter(|it| entry.time <= **it && !is_final(entry))?;
-    let earliest = purge.plus_seconds(TIERS_AFTER_PURGE_SECONDS);
+    let purge = owner.deletion_of(entry).filter(|_| !is_final(entry))?;
+    let earliest = purge.time.plus_seconds(TIERS_AFTER_PURGE_SECONDS);
 
-    let before = &index.entries[..index.entries.partition_point(|it| it.time <= purge)];
-    match before.iter().rfind(|it| is_final(it) && it.site.name == entry.site.name) {
+    match index.entries.iter().rfind(|it| is_final(it) && purge.covers(it)) {
         Some(last) => Some(requested_until(last, index, owner, needed)?.max(earliest)),
         None => Some(earliest),
     }

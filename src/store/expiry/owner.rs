@@ -17,8 +17,30 @@ pub struct Purges {
     pub times: Option<BTreeMap<String, Time>>,
     /// When a Site with each ID was last purged.
     pub last_of_id: BTreeMap<String, Time>,
-    /// When each Site was last deleted, by its ID and then its name. A release deletes nothing.
-    pub deletions: BTreeMap<String, BTreeMap<String, Time>>,
+    /// The deletions of Sites that no restore has undone, by ID. A release deletes nothing.
+    pub deletions: BTreeMap<String, Vec<Deletion>>,
+}
+
+/// The purge of a Site, which ends the retention of its backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    name: String,
+    /// When an earlier Site with this ID was released. Nobody has approved the end of its backups.
+    after: Option<Time>,
+    pub time: Time,
+}
+
+impl Deletion {
+    fn of(purge: &Purge, ledger: &[Purge]) -> Self {
+        let is_earlier =
+            |it: &&Purge| it.details.released && it.id == purge.id && it.time <= purge.time;
+        let after = ledger.iter().filter(is_earlier).map(|it| it.time).max();
+        Self { name: purge.name.clone(), after, time: purge.time }
+    }
+
+    pub fn covers(&self, entry: &CatalogueEntry) -> bool {
+        entry.site.name == self.name && self.after < Some(entry.time) && entry.time <= self.time
+    }
 }
 
 impl Purges {
@@ -42,12 +64,15 @@ impl Purges {
             if is_complete && purge.kind == TargetKind::Site && !open.contains(&purge.request_uid) {
                 purges.sites.insert(purge.uid.clone());
                 raise(&mut purges.last_of_id, &purge.id, purge.time);
-                if !purge.details.released {
-                    raise(
-                        purges.deletions.entry(purge.id.clone()).or_default(),
-                        &purge.name,
-                        purge.time,
-                    );
+
+                let is_undone =
+                    || restores.good.iter().any(|it| it.id == purge.id && it.time >= purge.time);
+                if !purge.details.released && !is_undone() {
+                    purges
+                        .deletions
+                        .entry(purge.id.clone())
+                        .or_default()
+                        .push(Deletion::of(purge, &ledger.good));
                 }
             }
         }
@@ -71,8 +96,8 @@ pub struct Owner {
     pub purge_times: Option<BTreeMap<String, Time>>,
     /// When a Site with this ID was last purged, unless it was restored since.
     pub last_purge: Option<Time>,
-    /// When each Site with this ID was last deleted, by name, unless the ID was restored since.
-    pub deletions: BTreeMap<String, Time>,
+    /// See [`Purges::deletions`].
+    pub deletions: Vec<Deletion>,
 }
 
 impl Owner {
@@ -100,6 +125,11 @@ impl Owner {
         let deletions = last_purge.and_then(|_| purges.deletions.get(&entries[0].site.id));
         let deletions = deletions.cloned().unwrap_or_default();
         Self { live_site, purged, restored, purge_times, last_purge, deletions }
+    }
+
+    /// Returns the purge that has ended this backup's Site.
+    pub fn deletion_of(&self, entry: &CatalogueEntry) -> Option<&Deletion> {
+        self.deletions.iter().filter(|it| it.covers(entry)).min_by_key(|it| it.time)
     }
 
     /// Returns whether this backup's Site was purged and no Site has used its ID since.

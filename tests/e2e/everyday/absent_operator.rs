@@ -11,6 +11,13 @@ use crate::support::checks::text;
 async fn a_volume_that_was_bound_without_the_operator_outlives_its_pvc() {
     let Some(mut office) = Office::with_databases(&["acme"]).await else { return };
     office.0.operator.process_mut().kill().expect("the operator stops");
+    let (disk, _) = DATABASE.split_once("---").expect("a volume");
+    for claim in ["data-db-1", "data-db-2"] {
+        let disk = disk
+            .replace("TENANT-disk", claim)
+            .replace("Handle: TENANT", &format!("Handle: {claim}"));
+        office.admin.apply(&disk.replace("data-db-0", claim).replace("TENANT", "acme")).expect_ok();
+    }
     office.kubectl("scale sts db -n acme --replicas=3");
     office.kubectl("create namespace other");
     office.admin.apply(&DATABASE.replace("TENANT", "other")).expect_ok();

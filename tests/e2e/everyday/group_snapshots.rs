@@ -21,7 +21,7 @@ async fn a_recovery_orders_no_new_group_snapshot() {
     );
     office.site("acme", 1, false);
     office.admin.set_up(GROUP);
-    office.run("platform", "backup site/acme", 0, &[]);
+    office.run("oncall", "backup site/acme", 0, &[]);
     office.wait_for_journal("VolumeGroupSnapshot.groupsnapshot.storage.k8s.io");
 
     let undo = undo_from_now() + " --yes";
