@@ -422,7 +422,10 @@ impl Audit {
         let end: Option<DateTime<Utc>> =
             text(&request["status"]["retention"]["endTime"]).parse().ok();
         let mut deleted = BTreeSet::new();
-        for event in audit::deletes(&self.0).filter(|e| e.user.name == names::OPERATOR_USER) {
+        // A slow run has more Backup objects than the cluster keeps. Their archives stay.
+        let is_purge =
+            |e: &&AuditRecord| e.user.name == names::OPERATOR_USER && e.resource != "backups";
+        for event in audit::deletes(&self.0).filter(is_purge) {
             let preconditions = &event.request["preconditions"];
             let key = (event.resource.clone(), event.name.clone(), text(&preconditions["uid"]));
             if !planned.contains(&key) {
@@ -612,6 +615,9 @@ async fn exits_on_sigterm(stage: &mut TestCluster) {
     assert!(count.is_some_and(|n| n >= 1), "expected a count of purged Sites; seen: {purged:?}");
     let process = stage.operator.process_mut();
     process.terminate().expect("send SIGTERM");
-    let status = process.wait(Duration::from_secs(5)).await.expect("the operator exits within 5 s");
+    let status = process
+        .wait(Duration::from_secs(30))
+        .await
+        .expect("the operator exits within a Pod's grace period");
     assert_eq!(status.code(), Some(0), "expected exit code 0; seen: {status}");
 }
