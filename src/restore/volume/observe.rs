@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::decide::choose;
 use super::facts::{Cluster, Facts, LiveClaim, Operation, Source, Stop, Wanted};
 use super::provider::{Provider, readable};
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::warnings::lost_disk;
 use crate::data::supply::{Supply, matches};
@@ -106,9 +107,15 @@ impl Provider<'_> {
             return Ok(facts);
         }
         let (class, unbound) = (api::class_for(&self.ctx.client, spec).await?, all.of(None));
-        let recorded = self.manifest(&facts.wanted.claim, facts.wanted.volume.as_deref()).await?;
-        let recorded = Volume::of(&recorded.map(|(it, _)| it).unwrap_or_default());
-        let class = class.map(|it| it.judged_by(&recorded));
+        let saved = facts
+            .wanted
+            .volume
+            .as_deref()
+            .or_else(|| facts.backup.copy.as_ref()?.volume.as_deref());
+        let recorded =
+            self.manifest(&facts.wanted.claim, saved).await?.map(|(it, _)| Volume::of(&it));
+        let known = recorded.iter().chain(all.of(Some(&facts.wanted.claim)));
+        let class = class.map(|it| known.fold(it, Class::judged_by));
         let (mut cloned, mut empty) = (manifest.clone(), spec.clone());
         provision_from(&mut cloned, "", facts.backup.snapshot.as_ref().and_then(|it| it.bytes));
         empty["dataSource"].take();
