@@ -97,8 +97,11 @@ fn a_disk_that_was_in_use_is_taken_over_only_after_the_last_backup_of_a_purge() 
 
 #[test]
 fn a_rehearsal_takes_nothing_over() {
-    let disks =
-        [volume("Released"), Disk::Copy(manifest("clone", "Bound")), Disk::Snapshot(snapshot())];
+    let disks = [
+        volume("Released"),
+        Disk::Copy(manifest("clone", "Bound")),
+        Disk::Snapshot(snapshot().into()),
+    ];
     let (original, copy) = (live(&[]), Live { store: "copy".into(), ..live(&[]) });
     let in_original = || facts(&original, "old", State::Active, &disks);
     assert_eq!(steps(&in_original()), ["take"; 3]);
@@ -124,7 +127,7 @@ fn storage_that_anything_else_uses_is_not_taken_over() {
     let live = live(&[]);
     let shared = Disk::Volume { manifest: manifest("pv", "Released"), is_shared: true };
     assert_eq!(steps(&facts(&live, "old", gone, &[shared])), ["keep"]);
-    let of_backup = facts(&live, "old", gone, &[Disk::Snapshot(snapshot())]);
+    let of_backup = facts(&live, "old", gone, &[Disk::Snapshot(snapshot().into())]);
     assert_eq!(steps(&Facts { catalogued: vec![snapshot()], ..of_backup }), ["forget"]);
 }
 
@@ -162,7 +165,7 @@ fn disks_that_vanish_with_a_rollback_of_etcd_stay_in_the_ledger() {
     retained["metadata"]["annotations"] =
         json!({ (names::ANNOTATION_FORMER): r#"{"uid":"pv","requests":["bin"]}"# });
     let disks = [
-        Disk::Snapshot(snapshot()),
+        Disk::Snapshot(snapshot().into()),
         Disk::Copy(manifest("clone", "Bound")),
         request(),
         Disk::Volume { manifest: retained.clone(), is_shared: false },
@@ -182,8 +185,12 @@ fn disks_that_vanish_with_a_rollback_of_etcd_stay_in_the_ledger() {
 #[test]
 fn a_disk_that_was_taken_over_is_still_named_after_its_object_has_gone() {
     let live = live(&[]);
-    let mut facts =
-        facts(&live, "new", State::Active, &[volume("Released"), Disk::Snapshot(snapshot())]);
+    let mut facts = facts(
+        &live,
+        "new",
+        State::Active,
+        &[volume("Released"), Disk::Snapshot(snapshot().into())],
+    );
     assert_eq!(steps(&facts), ["forget"; 2]);
 
     facts.entries.iter_mut().for_each(|(_, entry)| entry.is_taken_over = true);

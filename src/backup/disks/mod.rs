@@ -41,7 +41,7 @@ async fn record_retained_snapshots(ctx: &Context, store: &Store, known: &[DiskFi
         let id = OriginalState::of(content).and_then(|it| it.site_id);
         let Some((id, snapshot)) = id.zip(catalogued("", content)) else { continue };
 
-        let entry = DiskEntry::new(&cluster, "", ctx.now(), vec![Disk::Snapshot(snapshot)]);
+        let entry = DiskEntry::new(&cluster, "", ctx.now(), vec![Disk::Snapshot(snapshot.into())]);
         let file = DiskFile::of_entry(&segment(&id), &entry);
         if known.binary_search(&file).is_err() {
             store.record_disks(&file, &entry).await.map_err(failed)?;

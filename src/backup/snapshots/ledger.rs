@@ -31,7 +31,8 @@ pub async fn record_taken(
     content: &Value,
 ) -> Result<()> {
     let Some(snapshot) = taken(claim, content) else { return Ok(()) };
-    let recorded = record(store, &ctx.cluster_id().await?, backup, Disk::Snapshot(snapshot)).await;
+    let recorded =
+        record(store, &ctx.cluster_id().await?, backup, Disk::Snapshot(snapshot.into())).await;
     if let Err(error) = recorded {
         tracing::warn!(claim, "the disk ledger names a snapshot only by its volume: {error}");
     }

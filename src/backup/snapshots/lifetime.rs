@@ -102,7 +102,7 @@ pub async fn import_expired(
 
 fn ledger_entry(cluster: &str, entry: &CatalogueEntry, snapshot: &CataloguedSnapshot) -> DiskEntry {
     let origin = entry.storage.as_ref().map_or("", |it| &it.store);
-    DiskEntry::new(cluster, origin, entry.time, vec![Disk::Snapshot(snapshot.clone())])
+    DiskEntry::new(cluster, origin, entry.time, vec![Disk::Snapshot(snapshot.clone().into())])
 }
 
 async fn record(store: &Store, entry: &CatalogueEntry, disks: &DiskEntry) -> Result<()> {

@@ -28,7 +28,7 @@ pub enum Disk {
     Requested {
         volume_handle: String,
     },
-    Snapshot(CataloguedSnapshot),
+    Snapshot(Box<CataloguedSnapshot>),
     /// The PersistentVolume of a mover's clone or of a drill. It never has the only copy of a file.
     Copy(Value),
     /// A tenant's PersistentVolume. `is_shared` says that another one names its storage.

@@ -176,6 +176,8 @@ async fn checks_what_the_operator_gets(laptop: &Laptop<'_>, admin: &User) {
     assert!(!laptop.s3.bucket().join("reprieve/probes").exists());
 
     start_again();
+    laptop.at(Habit::RefusesSecondPart).await.init(STORE, 1, &["multipart upload"]);
+
     let reader = laptop.at(Habit::RefusesWrites).await;
     reader.init(STORE, 1, &["AccessDenied", "--read-only"]);
     let values = reader.init(&format!("{STORE} --read-only"), 0, &["read a recent backup"]);

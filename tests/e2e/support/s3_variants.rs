@@ -18,6 +18,8 @@ pub enum Habit {
     /// Cloudflare R2 is reported to do this.
     RefusesSha256OnParts,
     IgnoresCrc,
+    /// Stands for a server that cannot combine the checksums of several parts.
+    RefusesSecondPart,
     RefusesDeletes,
     RefusesWrites,
 }
@@ -57,6 +59,9 @@ fn refusal(habit: Habit, request: &Request) -> Option<(StatusCode, &'static str)
         Habit::RefusesConditions => has("if-none-match").then_some(unknown),
         Habit::RefusesSha256OnParts => {
             (query.contains("partNumber") && has("x-amz-checksum-sha256")).then_some(unknown)
+        }
+        Habit::RefusesSecondPart => {
+            query.contains("partNumber=2").then_some((StatusCode::BAD_REQUEST, "BadDigest"))
         }
         Habit::RefusesDeletes => {
             (request.method() == Method::DELETE || query.starts_with("delete")).then_some(denied)

@@ -8,6 +8,16 @@ use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{claim, create_files, in_files, mount, mount_all};
 use crate::support::user::{expect_condition, steps};
 
+/// GKE Autopilot admits only some labels in a node affinity, and not those of its own driver.
+const NO_LABELS: &str = r#"
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: no-labels}, spec: {
+  matchConstraints: {resourceRules: [{apiGroups: [batch], apiVersions: [v1], operations: [CREATE], resources: [jobs]}]},
+  validations: [{message: no labels in a node affinity, expression: "object.spec.template.spec.?affinity.?nodeAffinity
+    .?requiredDuringSchedulingIgnoredDuringExecution.?nodeSelectorTerms.orValue([]).all(it, !has(it.matchExpressions))"}]}}
+---
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: no-labels},
+  spec: {policyName: no-labels, validationActions: [Deny]}}"#;
+
 /// Starts three zones with the class `zonal`, whose provisioner chooses the zone. A disk is deleted with its PVC.
 pub async fn three_zones(helm_args: &[&str]) -> Option<Stage> {
     let mut node = RealNode::default();
@@ -25,12 +35,14 @@ async fn movers_reach_their_volumes_in_any_zone_and_a_full_one_grows() {
     let step = steps();
     let Some(stage) = three_zones(&[]).await else { return };
     let admin = &stage.admin;
+    admin.apply(NO_LABELS).expect_ok();
 
-    step("the clones of one Pod's volumes land in other zones than that Pod");
+    step("some clones of one Pod's volumes land in other zones than that Pod");
     stage.create_site("acme", &json!({"data": {"store": true, "copyTimeoutSeconds": 120}}));
+    stage.create_class("late", json!({"volumeBindingMode": "WaitForFirstConsumer"}));
     let names = ["files", "a", "b", "c", "d"];
     for name in names {
-        let mut pinned = claim("acme", name, "zonal");
+        let mut pinned = claim("acme", name, if name < "c" { "late" } else { "zonal" });
         pinned["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": "node-2"});
         admin.create(&pinned).expect_ok();
     }
@@ -38,10 +50,10 @@ async fn movers_reach_their_volumes_in_any_zone_and_a_full_one_grows() {
     in_files(&stage, "acme", "for it in files a b c d; do echo $it > /$it/text; done");
     stage.back_up("acme", "five");
 
-    step("a rollback fills a volume in the zone of the others");
-    in_files(&stage, "acme", "rm /b/text");
-    stage.restorer.expect_run(
-        &["rollback", "site-acme", "--claim=acme/b", "--backup=five", "--yes"],
+    step("a rollback fills volumes in the zone of the others");
+    in_files(&stage, "acme", "rm /b/text /c/text");
+    stage.restorer.expect_line(
+        "rollback site-acme --claim=acme/b --claim=acme/c --backup=five --yes",
         0,
         &[],
     );
