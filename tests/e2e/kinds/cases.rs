@@ -102,7 +102,7 @@ pub fn base(kind: &str) -> Value {
             "includePurged": false,
             "acceptDataLoss": false,
             "runHooks": true,
-            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}, "loadDumps": true, "skipSafetyBackup": true},
+            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}, "loadDumps": true, "skipSafetyBackup": true, "attachDisks": true},
             "cancel": false,
         }),
         "RestoreDrill" => json!({
