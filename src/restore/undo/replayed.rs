@@ -1,12 +1,12 @@
 //! Handles the replayed events that may lie inside or outside the period of an undo. Pure.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::notices::named;
 use super::request::Request;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Lifetime;
-use crate::journal::facts::Version;
+use crate::journal::facts::{Origin, Version};
 use crate::journal::timeline::event::event_hash;
 use crate::kinds::{ObjectSelector, Reason, RestoreFailure, Timeline};
 use crate::restore::archive::plan::is_named;
@@ -33,11 +33,26 @@ impl Uncertain {
         let exact: HashSet<_> =
             versions.iter().filter(|it| it.details.earliest.is_none()).map(event_hash).collect();
 
+        let namespaces = versions
+            .iter()
+            .filter(|it| it.key.is("", "Namespace") && it.origin == Origin::Deletion);
+        let namespaces: HashMap<_, _> = namespaces
+            .rev()
+            .map(|it| (it.key.name.clone(), it.details.earliest.unwrap_or(it.seen)))
+            .collect();
+
         versions.retain(|it| {
             let matters = it.lifetime == Lifetime::Lasting && !exact.contains(&event_hash(it));
             let Some(earliest) = it.details.earliest.filter(|_| matters) else { return true };
 
-            if request.until_time.is_some_and(|until| (earliest..it.seen).contains(&until)) {
+            // A namespace comes back with everything that may have been deleted with it. Resource versions
+            // cannot tell which of two kinds was first, so the notice names the access.
+            let namespace = it.key.namespace.as_ref().and_then(|name| namespaces.get(name));
+            if namespace.is_some_and(|deleted| *deleted <= it.seen) {
+                if earliest < request.since_time && it.key.is_rbac() {
+                    self.undone.push(it.key.clone());
+                }
+            } else if request.until_time.is_some_and(|until| (earliest..it.seen).contains(&until)) {
                 self.left.push(it.key.clone());
             } else if earliest < request.since_time
                 && it.key.is_rbac()

@@ -27,7 +27,12 @@ async fn an_undo_restores_a_lost_namespace_with_its_last_values() {
     office.kubectl(r#"patch app shop -n cork --type=merge -p {"metadata":{"finalizers":null}}"#);
     office.kubectl("delete namespace acme cork");
     office.restart_operator().await;
-    office.run("oncall", &format!("{undo} --dry-run"), 0, &["Namespace", "cork"]);
+    office.run(
+        "oncall",
+        &format!("{undo} --dry-run"),
+        0,
+        &["Namespace", "cork", "may precede the period"],
+    );
     office.run("oncall", &format!("{undo} --object=secret --yes"), 3, &["only as a whole"]);
     office.run("oncall", &(undo_from_now() + " --yes"), 3, &["namespace acme is lost"]);
 
