@@ -68,6 +68,17 @@ pub async fn account_for(ctx: &Context, store: &Store, id: &str) -> Result<Vec<S
     Ok(decide::describe(entries.iter().map(|(_, entry)| entry)))
 }
 
+/// Forgets this cluster's snapshots and clones of an erased Site. Its record accounts for those that still exist.
+pub async fn forget_erased(ctx: &Context, store: &Store, id: &str) -> Result<()> {
+    let cluster = ctx.cluster_id().await?;
+    let mut files = store.disk_files(Some(id)).await.map_err(failed)?;
+    files.retain(|it| it.is_of(&cluster) && !it.is_state_in(&cluster));
+
+    let entries = store.disk_entries(files).await.map_err(failed)?.good;
+    let own = entries.into_iter().filter(|(_, entry)| !entry.is_taken_over).map(|(file, _)| file);
+    store.forget_disks(&Vec::from_iter(own)).await.map_err(failed)
+}
+
 async fn settle(ctx: &Context, store: &Store, mut files: Vec<DiskFile>) -> Result<()> {
     let id = ctx.cluster_id().await?;
     files.retain(|it| !it.is_state_in(&id));

@@ -64,6 +64,8 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
                     continue;
                 }
             };
+            super::disks::forget_erased(ctx, store, &purge.id).await?;
+
             let erasure = Erasure {
                 format: FORMAT.to_owned(),
                 time,
