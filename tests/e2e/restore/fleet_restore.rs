@@ -351,13 +351,16 @@ async fn survives_operator_kills(fixture: &mut Fixture) {
         let sites = fixture.sites().await;
         let is_queued = |site: &&Value| site["status"]["restore"]["stage"] == "Queued";
         let queued: Vec<&Value> = sites.values().filter(is_queued).collect();
+        // The estimate of a Site that is just leaving the queue no longer has that stage.
+        let stage_count =
+            |site: &Value| site["status"]["restore"]["stages"].as_array().map_or(0, Vec::len);
         let estimated = queued.iter().filter(|site| {
             let restore = &site["status"]["restore"];
             restore["estimatedCompletionTime"].as_str() <= restore["noLaterThanTime"].as_str()
                 && restore["estimatedCompletionTime"].is_string()
-                && restore["stages"].as_array().is_some_and(|stages| stages.len() == 4)
+                && stage_count(site) >= 3
         });
-        assert!(!queued.is_empty(), "expected queued Sites");
+        assert!(queued.iter().any(|site| stage_count(site) == 4), "expected queued Sites");
         assert_eq!(
             estimated.count(),
             queued.len(),
