@@ -272,6 +272,42 @@ spec:
                   Example: `{"type": "Diff"}`.
                 nullable: true
                 properties:
+                  files:
+                    description: For `Files`, what to look for.
+                    nullable: true
+                    properties:
+                      claim:
+                        description: The only PVC to look into, as `namespace/name`.
+                        maxLength: 317
+                        nullable: true
+                        type: string
+                      directory:
+                        description: |-
+                          The directory to list in the backup at `source.sites.atTime`, relative to the root of the volume. Defaults
+                          to that root.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      pattern:
+                        description: |-
+                          A name to find in all backups up to that time, or a path if it has a slash. `*` matches any characters of a
+                          name. Example: `invoice-*.pdf`.
+                        maxLength: 1024
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      recipient:
+                        description: |-
+                          The age public key to which the result is encrypted, because file names are the tenant's data. Create one
+                          with `age-keygen -pq`.
+                        maxLength: 2048
+                        type: string
+                    required:
+                    - recipient
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set only one of directory and pattern
+                      rule: "!has(self.directory) || !has(self.pattern)"
                   fromBackup:
                     description: >-
                       For `Diff`, the name of the backup to start from. It replaces
@@ -295,14 +331,18 @@ spec:
                     description: |-
                       `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
                       entries. `Diff` compares the backup at that time with the Site, or with another backup. With
-                      `source.store`, `Backups` lists the newest backup of each Site.
+                      `source.store`, `Backups` lists the newest backup of each Site. `Files` lists or finds files in the copies of PVCs.
                     enum:
                     - Backups
                     - Diff
+                    - Files
                     type: string
                 required:
                 - type
                 type: object
+                x-kubernetes-validations:
+                - message: set files for the type Files, and for no other
+                  rule: has(self.files) == (self.type == 'Files')
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
@@ -1335,6 +1375,10 @@ spec:
                       ones, which are kept.
                     format: int64
                     type: integer
+                  files:
+                    description: "The result of a report of the type `Files`: JSON in an age file, encoded in base64."
+                    nullable: true
+                    type: string
                   interruptedSites:
                     description: The number of serving Sites in which the plan stops or restarts a workload.
                     format: int64

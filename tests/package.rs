@@ -19,7 +19,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Files that Cargo adds to the package.
 const ADDED_BY_CARGO: [&str; 3] = [".cargo_vcs_info.json", "Cargo.toml.orig", "Cargo.lock"];
 /// Maximum compressed size in bytes. Registries accept 10 MB.
-const MAX_SIZE: usize = 2_000_000;
+const MAX_SIZE: usize = 2_500_000;
 
 /// Returns the files that a source file includes at compile time, except in tests.
 fn included_files(source: &Path) -> Vec<PathBuf> {

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use super::mover::restic::VOLUME;
 use super::queue::{MIN_MOVERS, Rank};
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
+use super::search;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
@@ -103,11 +104,13 @@ pub enum Direction {
     Clear,
     /// Mounts a volume and lists its root, without the repository.
     Mount,
+    /// Reads the repositories that a file in its Secret names, without a volume.
+    Search,
 }
 
 impl Direction {
     pub(super) fn uses_repository(self) -> bool {
-        !matches!(self, Self::Clear | Self::Mount)
+        !matches!(self, Self::Clear | Self::Mount | Self::Search)
     }
 }
 
@@ -170,12 +173,19 @@ impl Transfer {
         let capabilities: &[&str] = match self.direction {
             Direction::Backup | Direction::Mount => &["DAC_OVERRIDE"],
             Direction::Restore => &CAPABILITIES,
-            Direction::Check => &[],
+            Direction::Check | Direction::Search => &[],
             Direction::Clear => &["DAC_OVERRIDE", "FOWNER"],
         };
         let mut mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
         let mut volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
-        if self.direction != Direction::Check {
+        let secret = json!({ "name": name, "optional": !self.direction.uses_repository() });
+        let mut variables = vec![json!({ "secretRef": secret })];
+        if self.direction == Direction::Search {
+            // It is too large for a variable.
+            variables.clear();
+            mounts.push(json!({ "name": "search", "mountPath": search::DIRECTORY }));
+            volumes.push(json!({ "name": "search", "secret": { "secretName": name } }));
+        } else if self.direction != Direction::Check {
             let read_only = matches!(self.direction, Direction::Backup | Direction::Mount);
             mounts.push(
                 json!({ "name": VOLUME, "mountPath": format!("/{VOLUME}"), "readOnly": read_only }),
@@ -201,7 +211,7 @@ impl Transfer {
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).chain(&stall).collect::<Vec<_>>()),
-            "envFrom": [{ "secretRef": { "name": name, "optional": !self.direction.uses_repository() } }],
+            "envFrom": variables,
             "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }, { "name": "GOMEMLIMIT", "value": settings.heap_limit() }],
             "resources": settings.resources,
             "volumeMounts": mounts,

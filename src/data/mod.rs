@@ -24,6 +24,8 @@ pub mod queue;
 pub mod refusal;
 pub mod report;
 mod roster;
+pub mod search;
+mod searches;
 pub mod supply;
 pub mod ticket;
 pub mod volumes;

@@ -82,8 +82,8 @@ pub use restore::drill::{
     RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
 };
 pub use restore::dry_run::{
-    DryRunReport, ObjectOutcome, OutcomeCount, PlannedObjects, PlannedSites, ReportOptions,
-    ReportType, ReportedBackup, ReportedObject, TenantConsent,
+    DryRunReport, FileQuery, ObjectOutcome, OutcomeCount, PlannedObjects, PlannedSites,
+    ReportOptions, ReportType, ReportedBackup, ReportedObject, TenantConsent,
 };
 pub(crate) use restore::entry_id::EntryId;
 pub use restore::health::{

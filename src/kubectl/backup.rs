@@ -10,7 +10,7 @@ use super::fleet::Fleet;
 use super::output::{print, say, show};
 use super::session::{Session, with_operation};
 use super::view::reasons::reasons;
-use super::{Exit, backup_list, backup_release, kinds};
+use super::{Exit, backup_files, backup_list, backup_release, kinds};
 use crate::kinds::format::quoted;
 use crate::kinds::format::size;
 use crate::kinds::{
@@ -49,6 +49,11 @@ enum BackupCommand {
         #[arg(value_parser = kinds::name::<Backup>)]
         name: String,
     },
+    /// List a directory of a backup, or find a file in all backups of a Site.
+    ///
+    /// It looks into the copies in the backup store. The result is encrypted on its way to you, but a viewer can see
+    /// your directory or pattern while the search runs.
+    Files(backup_files::Args),
     /// Allow held backups to expire.
     ///
     /// A backup is held when a later backup lacks much of it.
@@ -59,6 +64,7 @@ pub async fn backup(session: &Session, args: &BackupArgs) -> Result<Exit> {
     match &args.command {
         Some(BackupCommand::Ls(args)) => backup_list::list(session, args).await,
         Some(BackupCommand::Show { name }) => show(session, name).await,
+        Some(BackupCommand::Files(args)) => backup_files::files(session, args).await,
         Some(BackupCommand::Release(args)) => backup_release::release(session, args).await,
         None => create_backups(session, chosen_sites(session, args).await?, !args.no_wait).await,
     }

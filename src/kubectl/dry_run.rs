@@ -14,6 +14,7 @@ use super::session::Session;
 use super::view::{recovery_plan, report};
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm, prompt};
+use crate::cli::text::printable;
 use crate::cli::times;
 use crate::kinds::format::counted;
 use crate::kinds::{
@@ -171,7 +172,8 @@ pub async fn run_within(
 }
 
 async fn wait(session: &Session, name: &str, checks: Option<u32>) -> Result<RestoreStatus> {
-    for check in 0..checks.unwrap_or(MAX_CHECKS) {
+    let mut shown = String::new();
+    for _ in 0..checks.unwrap_or(MAX_CHECKS) {
         let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
         if live.has_ended() {
             return Ok(live.status.unwrap_or_default());
@@ -179,8 +181,11 @@ async fn wait(session: &Session, name: &str, checks: Option<u32>) -> Result<Rest
         if let Some(down) = session.operator_down().await {
             bail!("{down}");
         }
-        if check == 0 && checks.is_none() && !is_for_programs() {
-            eprintln!("Waiting for the operator to read the backup store and the cluster.");
+        let cause = live.status.and_then(|it| it.waiting_for);
+        let cause = cause.unwrap_or("the operator to read the backup store and the cluster".into());
+        if cause != shown && checks.is_none() && !is_for_programs() {
+            eprintln!("Waiting for {}.", printable(&cause));
+            shown = cause;
         }
     }
     bail!("timed out waiting for the operator. Check `kubectl reprieve doctor`")

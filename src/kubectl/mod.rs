@@ -6,6 +6,7 @@
 
 mod approve;
 mod backup;
+mod backup_files;
 mod backup_list;
 mod backup_release;
 mod bin;
@@ -149,7 +150,7 @@ enum Command {
     /// A deleted PVC: give it its volume back, or list and free such volumes.
     #[command(subcommand)]
     Bin(bin::Command),
-    /// Back up Sites now, or list, inspect and release Backups.
+    /// Back up Sites now, list, inspect and release Backups, or find files in them.
     Backup(backup::BackupArgs),
     /// Run a restore drill to test that backups can be restored.
     Drill(drill::Args),

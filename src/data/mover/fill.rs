@@ -16,7 +16,7 @@ use rustix::fs::fsync as syncfs;
 use rustix::fs::syncfs;
 
 use super::inventory::{Inventory, Mount, SERVER_SNAPSHOTS, SYSTEM_ENTRIES, walk};
-use super::restic::{Restic, VOLUME, WRONG_VOLUME, permanent, unreadable};
+use super::restic::{Restic, VOLUME, WRONG_VOLUME, literal, permanent, unreadable};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
 use crate::kinds::format::quoted;
 
@@ -177,7 +177,7 @@ fn unwritable(error: io::Error) -> Failure {
 }
 
 fn relative(path: &str) -> Result<String, Failure> {
-    let steps: Vec<&str> = path.split('/').filter(|step| !matches!(*step, "" | ".")).collect();
+    let steps = crate::data::search::steps(path);
     if steps.is_empty() || steps.contains(&"..") {
         let why =
             "must name a file or directory below the root of the volume, such as uploads/2026";
@@ -246,10 +246,7 @@ fn restore(
         "--include-xattr=system.posix_acl_*",
         "--include-xattr=security.capability",
     ];
-    let include = |path: &String| {
-        let escaped = |c| ['*', '?', '[', '\\'].contains(&c).then_some('\\').into_iter().chain([c]);
-        format!("--include=/{VOLUME}/{}", path.chars().flat_map(escaped).collect::<String>())
-    };
+    let include = |path: &String| format!("--include=/{VOLUME}/{}", literal(path));
     let is_system =
         |path: &&String| mount.system.iter().any(|name| Path::new(path).starts_with(name));
     if let Some(path) = paths.iter().find(is_system) {

@@ -8,6 +8,7 @@ mod inventory;
 mod progress;
 pub(super) mod restic;
 mod resume;
+mod search;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -66,6 +67,8 @@ enum Task {
     CheckDump { tag: String, name: String },
     /// Write the dump in a restic snapshot to a directory.
     FetchDump { id: String, name: String, directory: PathBuf },
+    /// List or find files in copies, as this file describes.
+    Search { file: PathBuf },
     /// Copy restic to a directory, for a hook that writes a dump.
     Install { directory: PathBuf },
 }
@@ -95,7 +98,8 @@ struct BackupArgs {
 pub fn main(args: &Args) -> ExitCode {
     let program = args.restic.clone().unwrap_or_else(beside_this_program);
     let is_live = matches!(args.task, Task::Backup(BackupArgs { live: true, .. }));
-    let restic = Restic { program, directory: args.root.clone(), is_live };
+    let restic =
+        Restic { program, directory: args.root.clone(), is_live, environment: Default::default() };
     let volume = args.root.join(VOLUME);
     let mount = Mount::new(&volume, args.driver.as_deref().unwrap_or_default());
     let result = match &args.task {
@@ -112,6 +116,7 @@ pub fn main(args: &Args) -> ExitCode {
         Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
+        Task::Search { file } => search::run(&restic, file),
         Task::Install { directory } => install(&restic.program, directory),
     };
     let report = result.unwrap_or_else(Report::Failed);

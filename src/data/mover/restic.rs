@@ -1,15 +1,15 @@
 //! Runs restic, and turns its failures into causes that name no file.
 
 use std::ffi::OsStr;
-use std::io::{BufRead as _, BufReader};
+use std::io::{self, BufRead as _, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 use serde_json::Value;
 
 use super::progress;
 use crate::data::report::{Cause, Failure};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 /// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
@@ -94,12 +94,15 @@ const CAUSES: [(&[&str], Cause, &str); 10] = [
     (&["at least one source file could not be read"], Cause::Permanent, UNREADABLE),
 ];
 
+#[derive(Clone)]
 pub struct Restic {
     pub program: PathBuf,
     /// The working directory.
     pub directory: PathBuf,
     /// Whether files may vanish while they are being read.
     pub is_live: bool,
+    /// Variables in addition to those of this process.
+    pub environment: BTreeMap<String, String>,
 }
 
 /// Returns the path of restic in the image, which is beside this program.
@@ -144,7 +147,46 @@ impl Restic {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut restic = Command::new(&self.program);
         restic.current_dir(&self.directory).env("GOMAXPROCS", cores.min(MAX_THREADS).to_string());
+        restic.envs(&self.environment);
         restic
+    }
+
+    /// Runs restic with `--json`, and passes its output to `read`, which returns false to stop it early. It logs
+    /// nothing, because restic's errors can have the names of files.
+    pub fn read(
+        &self,
+        args: &[impl AsRef<OsStr>],
+        read: impl FnOnce(&mut dyn Read) -> io::Result<bool>,
+    ) -> Result<(), Failure> {
+        let mut restic = self.spawn(args)?;
+        let (stdout, stderr) = restic.stdout.take().zip(restic.stderr.take()).expect("two pipes");
+
+        let (is_read, cause) = std::thread::scope(|threads| {
+            let cause = threads.spawn(|| lines(stderr).filter_map(|line| cause_of(&line)).min());
+            let mut output = BufReader::new(stdout);
+            let is_read = read(&mut output);
+            match is_read {
+                Ok(false) => drop(restic.kill()),
+                _ => drop(io::copy(&mut output, &mut io::sink())),
+            }
+            (is_read, cause.join().expect("reading lines does not panic"))
+        });
+        let status = restic.wait().map_err(|error| cannot_run(&self.program, &error))?;
+
+        match is_read {
+            Ok(is_whole) if status.success() || !is_whole => Ok(()),
+            Err(_) if status.success() => Err(permanent("restic has printed an invalid list")),
+            _ => Err(failure_of(status, cause)),
+        }
+    }
+
+    fn spawn(&self, args: &[impl AsRef<OsStr>]) -> Result<Child, Failure> {
+        let mut restic = self.command();
+        restic.args(["--json", "--quiet"]).args(args);
+        // Each clone of a volume is another device, which would otherwise change every directory.
+        restic.env("RESTIC_FEATURES", "device-id-for-hardlinks");
+        restic.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        restic.spawn().map_err(|error| cannot_run(&self.program, &error))
     }
 
     fn execute(
@@ -152,20 +194,13 @@ impl Restic {
         args: &[impl AsRef<OsStr>],
         failed: &mut BTreeSet<String>,
     ) -> Result<Vec<Value>, Failure> {
-        let mut restic = self.command();
-        restic.args(["--json", "--quiet"]).args(args);
-        // Each clone of a volume is another device, which would otherwise change every directory.
-        restic.env("RESTIC_FEATURES", "device-id-for-hardlinks");
-        restic.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut restic = restic.spawn().map_err(|error| cannot_run(&self.program, &error))?;
+        let mut restic = self.spawn(args)?;
         let (stdout, stderr) = restic.stdout.take().zip(restic.stderr.take()).expect("two pipes");
         progress::RESTIC.store(restic.id(), Ordering::Relaxed);
         let mut vanished = BTreeSet::new();
         let (values, cause) = std::thread::scope(|threads| {
             let errors = threads.spawn(|| {
-                let lines = BufReader::new(stderr).split(b'\n').map_while(Result::ok);
-                let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-                let lines = lines.inspect(|line| eprintln!("{line}"));
+                let lines = lines(stderr).inspect(|line| eprintln!("{line}"));
                 let lines = lines.inspect(|line| vanished.extend(has_vanished(line)));
                 lines
                     .inspect(|line| failed.extend(item_of(line)))
@@ -181,18 +216,36 @@ impl Restic {
         if values.iter().all(|it| it["message_type"] != "summary") {
             failed.clear();
         }
-        match cause.map(|row| CAUSES[row]) {
-            _ if status.success() => Ok(values),
-            _ if self.is_live && status.code() == Some(INCOMPLETE) && vanished == [true].into() => {
+        match () {
+            () if status.success() => Ok(values),
+            () if self.is_live
+                && status.code() == Some(INCOMPLETE)
+                && vanished == [true].into() =>
+            {
                 Ok(values)
             }
-            _ if status.code().is_none() => {
-                Err(Failure::new(Cause::Transient, format!("restic ended with {status}")))
-            }
-            Some((_, cause, message)) => Err(Failure::new(cause, message)),
-            None => Err(Failure::new(Cause::Transient, format!("restic ended with {status}"))),
+            () => Err(failure_of(status, cause)),
         }
     }
+}
+
+fn lines(stream: impl Read) -> impl Iterator<Item = String> {
+    let lines = BufReader::new(stream).split(b'\n').map_while(Result::ok);
+    lines.map(|line| String::from_utf8_lossy(&line).into_owned())
+}
+
+/// `cause` is a row of [`CAUSES`].
+fn failure_of(status: ExitStatus, cause: Option<usize>) -> Failure {
+    match cause.map(|row| CAUSES[row]) {
+        Some((_, cause, message)) if status.code().is_some() => Failure::new(cause, message),
+        _ => Failure::new(Cause::Transient, format!("restic ended with {status}")),
+    }
+}
+
+/// Returns the pattern that matches only this text.
+pub fn literal(text: &str) -> String {
+    let escaped = |c| ['*', '?', '[', '\\'].contains(&c).then_some('\\').into_iter().chain([c]);
+    text.chars().flat_map(escaped).collect()
 }
 
 fn cannot_run(program: &Path, error: &std::io::Error) -> Failure {

@@ -49,6 +49,20 @@ pub(crate) enum Command<'a> {
         at: Option<Time>,
         claims: Vec<String>,
     },
+    /// Restores a PVC, or one path of it, from the backup with this time into a new PVC.
+    RestoreVolume {
+        id: &'a str,
+        at: Time,
+        claim: &'a str,
+        into: String,
+        path: Option<&'a str>,
+    },
+    /// Finds the backups that have a path.
+    FindFile {
+        id: &'a str,
+        claim: &'a str,
+        path: &'a str,
+    },
     /// Reverses a rollback.
     Undo {
         restore: &'a str,
@@ -132,6 +146,14 @@ impl fmt::Display for Command<'_> {
             }
             Self::Rebind { id, at, claims } => {
                 of_site("rollback", id, *at) + &each("claim", claims) + " --from=volume"
+            }
+            Self::RestoreVolume { id, at, claim, into, path } => {
+                let path = path.map(|it| format!(" --path={}", shell_word(it))).unwrap_or_default();
+                format!("{} --claim {claim} --into {into}{path}", of_site("restore-volume", id, Some(*at)))
+            }
+            Self::FindFile { id, claim, path } => {
+                let path = shell_word(&format!("/{}", path.trim_start_matches('/')));
+                format!("{} --claim {claim} --find {path}", of_site("backup files", id, None))
             }
             Self::FromBin { id, volumes } => {
                 of_site("bin restore", id, None) + &each("volume", volumes)

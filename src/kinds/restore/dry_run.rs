@@ -1,5 +1,6 @@
 //! The reports that a Restore with `spec.dryRun` writes instead of restoring.
 
+use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +8,13 @@ use super::claims::ClaimSource;
 use crate::kinds::time::Time;
 
 /// Selects a report about the backups of one Site.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.files) == (self.type == 'Files')").message("set files for the type Files, and for no other"))]
 pub struct ReportOptions {
     /// `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
     /// entries. `Diff` compares the backup at that time with the Site, or with another backup. With
-    /// `source.store`, `Backups` lists the newest backup of each Site.
+    /// `source.store`, `Backups` lists the newest backup of each Site. `Files` lists or finds files in the copies of PVCs.
     #[serde(rename = "type")]
     pub type_: ReportType,
     /// For `Diff`, the name of the backup to start from. It replaces `source.sites.atTime`.
@@ -26,6 +28,34 @@ pub struct ReportOptions {
     /// For `Diff`, compares with the newest backup at or before this time, instead of the Site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_time: Option<Time>,
+    /// For `Files`, what to look for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<FileQuery>,
+}
+
+/// A directory to list, or a pattern to find, in the copies of PVCs.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.directory) || !has(self.pattern)").message("set only one of directory and pattern"))]
+pub struct FileQuery {
+    /// The age public key to which the result is encrypted, because file names are the tenant's data. Create one
+    /// with `age-keygen -pq`.
+    #[schemars(length(max = 2048))]
+    pub recipient: String,
+    /// The only PVC to look into, as `namespace/name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 317))]
+    pub claim: Option<String>,
+    /// The directory to list in the backup at `source.sites.atTime`, relative to the root of the volume. Defaults
+    /// to that root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub directory: Option<String>,
+    /// A name to find in all backups up to that time, or a path if it has a slash. `*` matches any characters of a
+    /// name. Example: `invoice-*.pdf`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub pattern: Option<String>,
 }
 
 /// The type of a report.
@@ -35,6 +65,8 @@ pub enum ReportType {
     Backups,
     /// The objects that are missing, changed or new since a backup.
     Diff,
+    /// The files in the copies of its PVCs.
+    Files,
 }
 
 /// The result of a dry run. It names objects and fields, and has only the values that a timeline has.
@@ -51,6 +83,9 @@ pub struct DryRunReport {
     /// The listed or compared backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<ReportedBackup>,
+    /// The result of a report of the type `Files`: JSON in an age file, encoded in base64.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<String>,
     /// The number of older backups that are not listed.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub older_backups: i64,

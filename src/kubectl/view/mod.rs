@@ -5,6 +5,7 @@ pub mod bin;
 pub mod breaker;
 pub mod coverage;
 pub mod failures;
+pub mod files;
 pub mod finding;
 pub mod health;
 pub mod overview;

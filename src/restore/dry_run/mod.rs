@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod diff;
+mod files;
 mod groups;
 mod rehearsal;
 mod report;
@@ -10,6 +11,8 @@ mod rollback;
 mod site;
 mod sites;
 mod tally;
+
+use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use http::{Method, Request};
@@ -35,18 +38,21 @@ use super::source::{self, Facts, RestoreScope};
 use super::{new_claim, timeline};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Result, write_status};
+use crate::data::cleanup;
 use crate::kinds::format::counted;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportOptions,
     ReportType, Restore, RestoreFailure, RestoreStatus, UndoSource, names,
 };
 use crate::restore::action::rules::Sites;
+use crate::snapshots::objects::Owner;
 
 const MAX_ENTRIES: usize = 100;
 /// The number of Sites that are planned at once. Most of that time is spent waiting for the store.
 const MAX_PLANNING: usize = 32;
+const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Ends in one reconcile. Whatever a real Restore would wait for is reported as a failure.
+/// Ends in one reconcile, unless it is a search. Whatever a real Restore would wait for is reported as a failure.
 pub async fn reconcile(
     mut context: RestoreContext,
     facts: Facts,
@@ -57,14 +63,28 @@ pub async fn reconcile(
         return Ok(Action::await_change());
     }
     let api: Api<Restore> = Api::all(context.cluster.client.clone());
+    let searched = match Box::pin(search(&context, restore)).await {
+        Some(Err(SourceError::Waiting(Reason::Progressing, why))) => {
+            let status = RestoreStatus { waiting_for: Some(why), ..RestoreStatus::default() };
+            write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
+            return Ok(Action::requeue(SEARCH_INTERVAL));
+        }
+        searched => searched,
+    };
+    let writer = context.cluster.clone();
     store_nothing(&mut context);
     let start_time = Some(context.cluster.now());
 
     let listed = restore.spec.source.recycle_bin.as_ref().filter(|it| it.timeline.is_some());
-    let mut status = match (listed, &restore.spec.report) {
-        (Some(source), _) => list_entries(&context, source).await,
-        (None, Some(options)) => Box::pin(report(&context, restore, options)).await,
-        (None, None) => {
+    let mut status = match (searched, listed, &restore.spec.report) {
+        (Some(result), ..) => RestoreStatus {
+            report: Some(DryRunReport { files: result.clone().ok(), ..DryRunReport::default() }),
+            failures: Vec::from_iter(result.err().map(|error| source_failure("", error))),
+            ..RestoreStatus::default()
+        },
+        (None, Some(source), _) => list_entries(&context, source).await,
+        (None, None, Some(options)) => Box::pin(report(&context, restore, options)).await,
+        (None, None, None) => {
             let (status, writes) = Box::pin(plan(&context, &facts)).await;
             remembered.lock().add(writes);
             status
@@ -92,13 +112,28 @@ pub async fn reconcile(
     };
     status.conditions.set(ConditionType::Succeeded, outcome, reason, message, generation, now);
     write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
+
+    let is_search = restore.spec.report.iter().any(|it| it.files.is_some());
+    if let (true, Some(movers)) = (is_search, &context.movers) {
+        movers.queue.lock().leave_all(&context.uid);
+        cleanup::after(&writer, &Owner::restore(&context.restore, &context.uid)).await;
+    }
     Ok(Action::await_change())
+}
+
+/// Returns `None` for any other dry run.
+async fn search(
+    context: &RestoreContext,
+    restore: &Restore,
+) -> Option<Result<String, SourceError>> {
+    let query = restore.spec.report.as_ref()?.files.as_ref()?;
+    Some(files::search(context, restore.spec.source.sites.as_ref()?, query).await)
 }
 
 fn summary(report: &DryRunReport, has_groups: bool) -> String {
     let parts = match report.totals() {
         totals if !totals.is_empty() => format!("{totals}; "),
-        _ if has_groups => String::new(),
+        _ if has_groups || report.files.is_some() => String::new(),
         _ => format!("{}; ", counted(report.backups.len(), "backup")),
     };
     format!("{parts}nothing was changed; see status.{}", if has_groups { "undo" } else { "report" })
@@ -143,7 +178,7 @@ async fn report(
 
     let done = match (sites, options.type_) {
         (None, _) => catalogue::list_sites(&context.store, &mut tally).await,
-        (Some(sites), ReportType::Backups) => {
+        (Some(sites), ReportType::Backups | ReportType::Files) => {
             catalogue::list(&context.cluster, &context.store, id, sites.at_time, &mut tally).await
         }
         (Some(sites), ReportType::Diff) => {

@@ -7,7 +7,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::data::report::{LOST_FILES, LostFiles};
 use crate::data::supply::Supply;
-use crate::kinds::format::{counted, size};
+use crate::kinds::format::{counted, printable, size};
 use crate::kinds::{ClaimResult, ClaimSource, Command, Consistency, Reason, names};
 
 const MAX_NAMED: usize = 3;
@@ -377,8 +377,13 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
     } else {
         lacks.to_owned()
     };
-    let other = facts.other_backup.as_ref().map(|(name, time)| {
-        format!("backup {name} has its data; to use that one, add --at {time}")
+    // Only a search knows which backups have a path.
+    let other = facts.other_backup.as_ref().map(|(name, time)| match facts.options.paths.first() {
+        Some(path) => {
+            let find = Command::FindFile { id: &facts.site_id, claim: &wanted.claim, path };
+            format!("to see whether another backup has it, run `{}`", printable(&find.to_string()))
+        }
+        None => format!("backup {name} has its data; to use that one, add --at {time}"),
     });
     let advice = (wanted.operation == Operation::Restore && blocked.is_none()).then(|| {
         format!(

@@ -175,6 +175,8 @@ pub fn full(kind: &str) -> Value {
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
         object["spec"]["report"] =
             json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});
+        object["spec"]["report"]["files"] =
+            json!({"recipient": "age1", "claim": "acme/data", "directory": "a", "pattern": "*"});
         object["spec"]["exclude"] = json!([selector()]);
         object["spec"]["rollback"] = json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0", "undo": "earlier", "prepareOnly": true});
         object["spec"]["volume"] = json!({"claim": "acme/data", "into": "monday", "paths": ["a"]});

@@ -22,3 +22,4 @@ mod rollback_obstacles;
 mod seeded;
 pub mod stage;
 mod tenant;
+mod tickets;
