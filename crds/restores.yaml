@@ -1158,6 +1158,30 @@ spec:
                   type: object
                 maxItems: 100
                 type: array
+              missing:
+                description: The cluster-scoped objects that an administrator must create.
+                nullable: true
+                properties:
+                  manifests:
+                    description: |-
+                      Their manifests in YAML, for an administrator to review and create. A binding has only the Site's subjects,
+                      and no class is marked as the default.
+                    type: string
+                  objects:
+                    description: The first 100, as `Kind.group/name`.
+                    items:
+                      type: string
+                    type: array
+                  withoutManifest:
+                    description: >-
+                      The number of objects that `manifests` lacks, because it has at most 600 KB, or
+                      because their copy is unreadable.
+                    format: int64
+                    type: integer
+                required:
+                - manifests
+                - objects
+                type: object
               noLaterThanTime:
                 description: The 90th percentile (p90) estimate of when every Site will be done.
                 format: date-time

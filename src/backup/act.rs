@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 
 use super::batch::View;
 use super::claims::{self, Located};
-use super::contents::{Inventory, record_bindings};
+use super::contents::Inventory;
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
 use super::draft::{CollectedSite, Draft, KINDS_MAX_AGE};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
+use super::shared::Saver;
 use super::unchanged::{self, ReadBack, Unchanged};
 use crate::cluster::objects::pages::{CollectError, Freshness};
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, SiteContent, Walk};
@@ -63,14 +64,13 @@ async fn check_store(store: &Store) -> Result<(), Outcome> {
 /// Verifies the archive and adds it to the catalogue, with the backup's snapshots and data.
 /// `failed` names the PVCs and dumps that make it a partial backup.
 pub async fn publish(
-    ctx: &Context,
-    store: &Store,
+    shared: Saver<'_>,
     draft: Draft,
     mut snapshots: Vec<CataloguedSnapshot>,
-
     data: Vec<CataloguedData>,
     failed: Vec<String>,
 ) -> Result<BackupResult, Outcome> {
+    let Saver { ctx, store, .. } = shared;
     let Draft { job, entry, written, read, same_as, is_published } = draft;
     let entry = CatalogueEntry { data, failed, ..entry };
     let inherited = claims::inherited(ctx, store, &entry, &read.tally.claims, &snapshots).await;
@@ -121,7 +121,7 @@ pub async fn publish(
         ..entry
     };
     if let Some(contents) = &mut entry.contents {
-        record_bindings(ctx, &job.namespaces, contents).await.map_err(discovery_failed)?;
+        Box::pin(shared.record(&job, contents)).await.map_err(discovery_failed)?;
     }
     if !volumes.is_empty() || !snapshots.is_empty() || !result.stored_volumes.is_empty() {
         let cluster = ctx.cluster_id().await.map_err(discovery_failed)?;

@@ -8,13 +8,11 @@ use serde_json::Value;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references::to_cluster_scoped;
-use crate::cluster::{Context, Result};
 use crate::kinds::names;
 use crate::store::{CataloguedApp, CataloguedKind, CataloguedReference, Contents};
 
 /// The maximum number of named objects, and of bindings, in one entry.
-const MAX_REFERENCES: usize = 200;
-const BINDING: &str = "RoleBinding.rbac.authorization.k8s.io/";
+pub const MAX_REFERENCES: usize = 200;
 
 #[derive(Default)]
 pub struct Inventory {
@@ -47,36 +45,21 @@ impl Inventory {
         let (api_version, kind) = (text(&form["apiVersion"]), text(&form["kind"]));
         if let Some(served) = kinds.find(&api_version, &kind) {
             let crd = format!("{}.{}", served.resource.plural, served.resource.group);
-            self.kinds.insert(CataloguedKind { api_version, kind, crd });
+            self.kinds.insert(CataloguedKind { api_version, kind, crd, saved: None });
         }
     }
 
     pub fn finish(self) -> Contents {
         let references = self.references.into_iter().take(MAX_REFERENCES);
-        let references =
-            references.map(|(key, by)| CataloguedReference { object: key.to_string(), by });
+        let references = references.map(|(key, by)| CataloguedReference {
+            object: key.to_string(),
+            by,
+            ..Default::default()
+        });
         Contents {
             apps: self.apps,
             kinds: self.kinds.into_iter().collect(),
             references: references.collect(),
         }
     }
-}
-
-/// Replaces the recorded bindings outside the site. They can change while the site itself is unchanged.
-pub async fn record_bindings(
-    ctx: &Context,
-    namespaces: &[String],
-    contents: &mut Contents,
-) -> Result<()> {
-    let all = ctx.bindings.by_namespace(&ctx.client).await?;
-    let of_namespace = |namespace: &String| {
-        let by = ObjectKey::new("", "Namespace", None, namespace).to_string();
-        let outside = all.get(namespace).into_iter().flatten();
-        let outside = outside.filter(|key| key.namespace.iter().all(|it| !namespaces.contains(it)));
-        outside.map(move |key| CataloguedReference { object: key.to_string(), by: by.clone() })
-    };
-    contents.references.retain(|it| !it.object.trim_start_matches("Cluster").starts_with(BINDING));
-    contents.references.extend(namespaces.iter().flat_map(of_namespace).take(MAX_REFERENCES));
-    Ok(())
 }

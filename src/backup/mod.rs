@@ -29,6 +29,7 @@ pub mod retention;
 mod runner;
 mod saved_files;
 pub mod schedule;
+mod shared;
 pub(crate) mod snapshots;
 mod status;
 pub(crate) mod store_watch;

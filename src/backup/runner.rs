@@ -14,6 +14,7 @@ use super::data::{self, Copied, Data, Turns};
 use super::decision::{Decision, Job, Next, Step};
 use super::draft::Draft;
 use super::facts::{Facts, Outcome};
+use super::shared::{self, Saver, SharedObjects};
 use super::snapshots::retake::Archive;
 use super::snapshots::{self, Taken};
 use super::status::save;
@@ -34,6 +35,7 @@ pub struct Runner {
     pub store: Store,
     pub queue: Queue,
     pub movers: Option<Movers>,
+    shared: SharedObjects,
     /// By the UID of the Backup.
     runs: Mutex<HashMap<String, Run>>,
 }
@@ -71,7 +73,7 @@ fn has_started(facts: &Facts) -> bool {
 
 impl Runner {
     pub fn new(ctx: Context, store: Store, queue: Queue, movers: Option<Movers>) -> Self {
-        Self { ctx, store, queue, movers, runs: Mutex::default() }
+        Self { ctx, store, queue, movers, shared: SharedObjects::default(), runs: Mutex::default() }
     }
 
     /// Forgets a Backup that has ended or was deleted.
@@ -334,7 +336,9 @@ impl Runner {
         let draft =
             std::mem::replace(run, Run::new(ctx.now())).draft.expect("the archive is written");
         let claims = draft.claims().to_vec();
-        let published = act::publish(ctx, store, *draft, ready, stored, decide::failed_data(facts));
+        let max_age = shared::max_age(&facts.backup, ctx.now());
+        let shared = Saver { ctx, store, known: &self.shared, max_age };
+        let published = act::publish(shared, *draft, ready, stored, decide::failed_data(facts));
         match self.with_progress(facts, published).await {
             Ok(result) => {
                 let mut decision = match failure(facts) {

@@ -90,8 +90,8 @@ pub use restore::health::{
     Accident, FleetHealth, HealthCount, HealthState, NextStep, TenantHealth,
 };
 pub use restore::report::{
-    EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
-    Subject, VerifiedSite,
+    EstimateBasis, MissingObjects, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill,
+    StageEstimate, Subject, VerifiedSite,
 };
 pub use restore::timeline::{
     ChangedValue, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap,

@@ -120,7 +120,8 @@ reasons! {
     ExternalData: Some("Check that the external resource still exists, and that its controller has adopted it."),
     /// A cluster-scoped object that the site depended on does not exist.
     ReferenceMissing: Some(
-        "Create the object. To include it in the site's backups, give it the label `reprieve.dev/site`."
+        "Create the object. `status.missing` of the Restore has the manifests of CRDs, ClusterRoles, their bindings and \
+         classes. To include another object in the site's backups, give it the label `reprieve.dev/site`."
     ),
     /// A custom resource existed briefly without its status, so its controller may have treated it as new.
     StatusRestoredLate: Some(

@@ -63,6 +63,7 @@ pub async fn report_result(session: &Session, restore: &Restore) -> Result<Exit>
     let recovered = recovered(session, restore, &status).await?;
 
     let reader = &session.reader.refreshed();
+    show!("{}", recovery::manifests(&status, is_wide()));
     if is_wide() {
         show!("{}", recovery::rows(&status, &recovered, reader));
         show!("{}{}", report::volumes(&status.volumes, reader), describe_result(&status));

@@ -11,6 +11,7 @@ use kube::ResourceExt;
 
 use super::estimate::{Estimate, Eta, Milestone};
 use super::job::{MAX_MESSAGE_BYTES, SitePhase, SiteReport};
+use super::missing;
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
 use crate::cluster::EventRecord;
@@ -80,8 +81,11 @@ pub fn report(
         waves: old.waves.clone(),
         notices: source::notices(facts),
         volumes: volumes(&old, sites),
+        missing: facts.missing.clone().or(old.missing.clone()).filter(|it| !it.objects.is_empty()),
         ..Default::default()
     };
+    let name = facts.restore.name_any();
+    status.notices.extend(status.missing.iter().map(|it| missing::notice(it, Some(&name))));
     let mut counts = SiteCounts { total: len(sites), ..Default::default() };
     let mut objects = ObjectCounts::default();
     let mut waits = vec![];
@@ -338,6 +342,7 @@ fn is_surprising(notice: &RestoreFailure) -> bool {
     [Reason::BackupPassedOver, Reason::RevokedAccessRestored, Reason::ScheduledRequestLost]
         .map(Reason::as_str)
         .contains(&notice.reason.as_str())
+        || notice.reason == Reason::ReferenceMissing.as_str() && notice.site.is_empty()
 }
 
 fn is_missing_volume(notice: &&RestoreFailure) -> bool {

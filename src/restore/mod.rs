@@ -26,6 +26,7 @@ mod mass_rollback;
 mod members;
 mod memory_budget;
 pub(crate) mod metrics;
+mod missing;
 mod new_claim;
 mod objects;
 mod observe;
@@ -62,13 +63,14 @@ use self::waves::turns::Turns;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
 use crate::data::{self, Movers};
-use crate::kinds::{ConditionType, Conditions, Reason, Restore, RestoreSpec, Time};
+use crate::kinds::{ConditionType, Conditions, MissingObjects, Reason, Restore, RestoreSpec, Time};
 use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;
 use consent::Writes;
 use decide::{Decision, Step};
-use job::SiteReport;
+use job::{SitePhase, SiteReport};
+use missing::Moment;
 use objects::snapshot_contents::Contents;
 use registry::{CANCELLED, Reconciler, RunState, RunStates};
 use scheduler::cancellation::Cancellation;
@@ -220,6 +222,16 @@ async fn remove_staged_snapshots(ctx: &Context, owner: &Owner) {
     }
 }
 
+/// A failure is only logged, because no restore waits for its advice.
+async fn look_for_missing(
+    context: &RestoreContext,
+    scope: &RestoreScope,
+    moment: Moment,
+) -> Option<MissingObjects> {
+    let found = Box::pin(context.missing_objects(&scope.jobs, moment)).await;
+    found.inspect_err(|error| tracing::warn!(restore = context.restore, "{error}")).ok()
+}
+
 /// Returns the object selection of a Restore.
 fn selection(spec: &RestoreSpec) -> Selection {
     let sites = spec.source.sites.as_ref().map(|sites| sites.ids.len());
@@ -344,6 +356,7 @@ impl Reconciler {
         }
         if facts.restore.status.as_ref().is_none_or(|status| status.start_time.is_none()) {
             // Report what the cluster lacks before creating any site.
+            facts.missing = look_for_missing(context, scope, Moment::Before).await;
             forecast.refresh(&scope.jobs, sites, &context.stages, parallelism);
             let update = ProgressUpdate::of(&scope.jobs, sites, forecast);
             self.report_progress(facts, scope, &state, update).await?;
@@ -417,6 +430,11 @@ impl Reconciler {
         }
         facts.policies = [unreadable, context.policy_notices().await].concat();
         let update = ProgressUpdate::of(&scope.jobs, sites, forecast);
+        let has_missed = facts.restore.status.iter().any(|it| it.missing.is_some())
+            || update.reports.iter().any(|it| !matches!(it.phase, SitePhase::Verified(_)));
+        if has_missed && !update.reports.iter().any(SiteReport::is_open) {
+            facts.missing = look_for_missing(context, scope, Moment::After).await;
+        }
         let decision = self.report_progress(facts, scope, &state, update).await?;
         if decision.requeue.is_none()
             && !leads_rollbacks

@@ -155,6 +155,8 @@ pub const ENDED_RESTORES: &str = "ledger/restores";
 
 pub const DISKS: &str = "disks";
 
+pub const SHARED: &str = "shared";
+
 pub const POLICIES: &str = "policies";
 
 pub fn policy(name: &str, uid: &str) -> String {
@@ -214,8 +216,9 @@ pub const DATA: &str = "data";
 pub const DATA_KEYS: &str = "keys";
 
 /// The directories of signed documents and records.
-pub const DOCUMENT_DIRECTORIES: [&str; 10] = [
+pub const DOCUMENT_DIRECTORIES: [&str; 11] = [
     "ledger",
+    SHARED,
     DISKS,
     DATA_KEYS,
     POLICIES,

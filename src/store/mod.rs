@@ -12,6 +12,7 @@
 //! keys/<id>/<generation>.json           its password
 //! keys/<id>/<generation>.damaged        marks that a check has found damage in it
 //! keys/<id>/<generation>.retired        marks that it may be deleted once no backup needs it
+//! shared/<digest>.json                  a cluster-scoped object that Sites refer to
 //! policies/<name>/<uid>.json            the latest spec of a DeletionPolicy, see [`policies`]
 //! ledger/purged/<id>/<uid>.json         a purged Site or App, see [`ledger`]
 //! ledger/restored/<id>/<uid>.json       a later restore of it

@@ -99,7 +99,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/operating.md", "kubectl reprieve unfreeze ", BY_ROLE),
     ("docs/compliance.md", "kubectl reprieve ", BY_ROLE),
     ("docs/compliance.md", "reprieve ", BY_ROLE),
-    ("docs/tickets.md", "", "tests/e2e/real_node/tickets runs it with the shipped roles"),
+    ("docs/tickets.md", "", "the tests named `tickets` run it with the shipped roles"),
     ("docs/gitops.md", "", "tests/e2e/real_node/controllers/from_git runs it with Flux"),
     ("docs/internals/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
     ("docs/uninstall.md", "", "tests/e2e/guard/uninstall.rs runs it"),

@@ -12,7 +12,8 @@ use crate::store::Purge;
 
 /// What no erasure covers.
 const ALWAYS: [&str; 3] = [
-    "the ledger, the DeletionRequest, and the records of restores, drills and notifications, which name the tenant",
+    "the ledger, the DeletionRequest, the saved ClusterRoles and classes, and the records of restores, drills and \
+     notifications, which can name the tenant",
     "old object versions and replicas of the backup store",
     "copies outside Reprieve, such as etcd backups, storage backups, logs and images",
 ];

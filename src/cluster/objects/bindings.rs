@@ -1,6 +1,6 @@
 //! Finds the bindings outside each namespace that name its ServiceAccounts.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,31 +14,47 @@ use super::references::into_namespaces;
 use super::untyped::api_kind;
 use crate::cluster::client::error::{Error, Result};
 
-/// How long the backups of a fleet share one list.
-const MAX_AGE: Duration = Duration::from_secs(5);
 /// A list that takes long is shared for this multiple of its duration.
 const AGE_FACTOR: u32 = 20;
 
-type Names = Arc<HashMap<String, BTreeSet<ObjectKey>>>;
+/// The ClusterRoleBindings come with their objects.
+pub type ByNamespace = HashMap<String, BTreeMap<ObjectKey, Option<Arc<Value>>>>;
 
-/// The last list, and when it expires.
+#[derive(Debug)]
+struct Listed {
+    started: Instant,
+    took: Duration,
+    all: Arc<ByNamespace>,
+}
+
 #[derive(Debug, Default)]
-pub struct Bindings(Mutex<Option<(Instant, Names)>>);
+pub struct Bindings(Mutex<Option<Listed>>);
 
 impl Bindings {
-    pub async fn by_namespace(&self, client: &Client) -> Result<Names> {
+    pub async fn by_namespace(
+        &self,
+        client: &Client,
+        max_age: Duration,
+    ) -> Result<Arc<ByNamespace>> {
+        let asked = Instant::now();
         let mut cached = self.0.lock().await;
-        if let Some((_, names)) = cached.as_ref().filter(|(end, _)| Instant::now() < *end) {
-            return Ok(names.clone());
+        if let Some(last) = cached.as_ref()
+            && asked <= last.started + max_age.max(last.took * AGE_FACTOR)
+        {
+            return Ok(last.all.clone());
         }
 
         let started = Instant::now();
-        let mut names: HashMap<String, BTreeSet<ObjectKey>> = HashMap::new();
-        let mut take = |binding: Value| {
+        let mut all = ByNamespace::new();
+        let mut take = |mut binding: Value| {
             let Some(key) = ObjectKey::of(&binding) else { return };
-            for target in into_namespaces(&binding["subjects"]) {
+            let targets = into_namespaces(&binding["subjects"]);
+            binding["metadata"]["managedFields"].take();
+            let object = key.namespace.is_none().then(|| Arc::new(binding));
+
+            for target in targets {
                 if key.namespace.as_ref() != Some(&target.namespace) {
-                    names.entry(target.namespace).or_default().insert(key.clone());
+                    all.entry(target.namespace).or_default().insert(key.clone(), object.clone());
                 }
             }
         };
@@ -49,7 +65,7 @@ impl Bindings {
             listed.map_err(|error| Error::other(format!("list the {kind}s"), error))?;
         }
 
-        let end = Instant::now() + MAX_AGE.max(started.elapsed() * AGE_FACTOR);
-        Ok(cached.insert((end, Arc::new(names))).1.clone())
+        let listed = Listed { started, took: started.elapsed(), all: Arc::new(all) };
+        Ok(cached.insert(listed).all.clone())
     }
 }

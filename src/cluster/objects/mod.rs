@@ -31,6 +31,7 @@ pub mod references;
 pub mod request_path;
 pub mod routine;
 pub mod scheduled_backup;
+pub mod shared;
 pub mod site_objects;
 pub mod third_party;
 pub mod transient;

@@ -84,6 +84,10 @@ pub(crate) enum Command<'a> {
     Explain {
         restore: &'a str,
     },
+    /// Creates the cluster-scoped objects that a Restore has found missing.
+    CreateMissing {
+        restore: &'a str,
+    },
     Timeline {
         id: &'a str,
     },
@@ -169,6 +173,9 @@ impl fmt::Display for Command<'_> {
             }
             Self::Cancel { request } => format!("{PLUGIN} cancel {request}"),
             Self::Explain { restore } => format!("{PLUGIN} explain restore/{restore}"),
+            Self::CreateMissing { restore } => format!(
+                "kubectl get restore {restore} -o jsonpath='{{.status.missing.manifests}}' | kubectl create -f -"
+            ),
             Self::Timeline { id } => of_site("timeline", id, None),
             Self::Pods { namespace } => format!("kubectl describe pods -n {namespace}"),
             Self::Rebuild { namespace, pod, claims } => {

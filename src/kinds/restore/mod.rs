@@ -23,7 +23,8 @@ use self::claims::{ClaimResult, VolumeRestore};
 use self::data::{RestoreData, Rollback, RollbackStatus};
 use self::dry_run::{DryRunReport, ReportOptions};
 use self::report::{
-    EstimateBasis, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate, VerifiedSite,
+    EstimateBasis, MissingObjects, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate,
+    VerifiedSite,
 };
 use crate::kinds::condition::Condition;
 use crate::kinds::hook::RestoreHooks;
@@ -515,6 +516,9 @@ pub struct RestoreStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub notices: Vec<RestoreFailure>,
+    /// The cluster-scoped objects that an administrator must create.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<MissingObjects>,
     /// Verified results that are not recorded on a Site. A Site records its own result in
     /// `status.lastRestore`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -161,3 +161,17 @@ impl RestoreFailure {
         with_command(&self.message, self.command.as_deref())
     }
 }
+
+/// The cluster-scoped objects that the backups refer to, and that the cluster lacks. The operator does not create them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MissingObjects {
+    /// The first 100, as `Kind.group/name`.
+    pub objects: Vec<String>,
+    /// Their manifests in YAML, for an administrator to review and create. A binding has only the Site's subjects,
+    /// and no class is marked as the default.
+    pub manifests: String,
+    /// The number of objects that `manifests` lacks, because it has at most 600 KB, or because their copy is unreadable.
+    #[serde(default, skip_serializing_if = "is_none")]
+    pub without_manifest: i64,
+}

@@ -7,13 +7,14 @@ use kube::ResourceExt as _;
 use super::reader::Reader;
 use super::screen::{self, Alike};
 use super::{tasks, tenants};
-use crate::kinds::format::counted;
+use crate::kinds::format::{counted, printable};
 use crate::kinds::{
     ClaimResult, ClaimSource, Command, ConditionType, Conditions as _, HealthState, Restore,
     RestoreStatus, Site, TenantHealth, Time,
 };
 
 pub const MAX_ROWS: usize = 8;
+const MAX_MANIFEST_BYTES: usize = 8000;
 
 /// Says where the files of some tenants come from. `time` is that of the oldest copy or snapshot.
 pub fn files(
@@ -122,6 +123,19 @@ pub fn rows(status: &RestoreStatus, recovered: &[Recovered], reader: &Reader) ->
     match screen::rows(&Vec::from_iter(groups), MAX_ROWS) {
         rows if rows.is_empty() => String::new(),
         rows => screen::wrapping_table(reader, &["SITE", "STATE", "RESULT"], rows),
+    }
+}
+
+/// Shows the manifests of the missing cluster-scoped objects, unless they would hide the result.
+pub fn manifests(status: &RestoreStatus, is_wide: bool) -> String {
+    let text = status.missing.as_ref().map_or("", |it| &it.manifests);
+    if text.is_empty() {
+        String::new()
+    } else if is_wide || text.len() <= MAX_MANIFEST_BYTES {
+        let lines = String::from_iter(text.lines().map(|line| printable(line) + "\n"));
+        format!("Manifests for an administrator:\n{lines}---\n")
+    } else {
+        "To see the manifests of the missing objects, add -o wide.\n".to_owned()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reader::Reader;
-use super::recovery::{MAX_ROWS, files};
+use super::recovery::{MAX_ROWS, files, manifests};
 use super::screen::{self, Alike};
 use super::{report, tasks};
 use crate::cli::text::printable;
@@ -27,7 +27,7 @@ pub fn render(status: &RestoreStatus, is_wide: bool, reader: &Reader) -> String 
         true => details(status, &report.totals(), reader),
         false => summary(status, report.sites.as_deref().unwrap_or_default(), reader),
     };
-    impact + &storage(&report) + &plan + &consent(&report)
+    manifests(status, is_wide) + &impact + &storage(&report) + &plan + &consent(&report)
 }
 
 fn storage(report: &DryRunReport) -> String {

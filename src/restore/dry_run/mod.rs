@@ -28,6 +28,7 @@ use self::report::{Listed, Report, Row};
 use self::tally::Tally;
 use super::consent::{Remembered, Writes};
 use super::job::{Job, JobScope, SitePhase, failure};
+use super::missing::Moment;
 use super::plan::wording::nothing_to_revert;
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
@@ -196,6 +197,7 @@ async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes
         notices.extend(context.read_policies().await.unwrap_or_default());
     }
 
+    let mut missing = None;
     let mut failures = match (&facts.restore.spec.volume, source::scope(facts)) {
         (Some(volume), _) => {
             let key = new_claim::key(volume);
@@ -214,7 +216,12 @@ async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes
                 }
             }
         }
-        (None, Ok(scope)) => plan_sites(context, scope, &mut report).await,
+        (None, Ok(scope)) => {
+            missing = super::look_for_missing(context, &scope, Moment::Before).await;
+            missing.take_if(|it| it.objects.is_empty());
+            notices.splice(..0, missing.iter().map(|it| super::missing::notice(it, None)));
+            plan_sites(context, scope, &mut report).await
+        }
         (None, Err(error)) => vec![source_failure("", error)],
     };
 
@@ -241,6 +248,7 @@ async fn plan(context: &RestoreContext, facts: &Facts) -> (RestoreStatus, Writes
     let status = RestoreStatus {
         failures,
         notices,
+        missing,
         volumes: super::decide::limited(&report.volumes),
         report: Some(summary),
         undo: Some(report.groups.finish()),

@@ -347,12 +347,20 @@ impl RestoreContext {
     }
 
     /// Whether an existing Site has all its namespaces. A Restore that names such a Site still
-    /// restores its missing objects. A Restore of the whole store fails for it.
+    /// restores its missing objects. A Restore of the whole store fails for it, unless the last one has left objects out.
     async fn is_intact(&self, job: &Job, live: &Site) -> Result<bool, Interrupted> {
         let why = if namespaces::existed_before(live) {
             let states = self.namespace_states(live, &live.namespace_names()).await?;
             let intact = states.values().all(|state| *state == NamespaceState::Present);
-            if !intact || self.rules.sites == Sites::Named || self.is_second_try(job, live).await? {
+            let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
+            let is_unfinished = last.is_some_and(|it| {
+                it.left_out > 0 && self.created.seconds_since(it.verified_time) < REPEAT_SECONDS
+            });
+            if !intact
+                || self.rules.sites == Sites::Named
+                || is_unfinished
+                || self.is_second_try(job, live).await?
+            {
                 return Ok(intact);
             }
             Some("the Site exists and has all its namespaces")

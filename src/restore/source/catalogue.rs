@@ -146,6 +146,9 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         choice.notices.splice(..0, passed);
         choice.failures.extend(selection::refused(&purges.refused));
         choice.failures.extend(selection::refused(&restored.refused));
+        if source.at_time.is_none() {
+            fuller::finish_earlier(ctx, store, &mut choice).await?;
+        }
         fuller::apply_holds(store, &mut choice).await.map_err(stopped)?;
         choice
     };

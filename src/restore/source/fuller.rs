@@ -51,7 +51,7 @@ pub async fn improve_choice(
             continue;
         }
         if !has_time {
-            chosen.earlier = unfinished(ctx, &holds, &newest_first, chosen).await?;
+            chosen.earlier = unfinished(ctx, store, &holds, chosen).await?;
         }
         let held =
             use_held(store, &holds, chosen, !has_time).await.map_err(|it| store_error(&it))?;
@@ -82,6 +82,19 @@ pub async fn apply_holds(store: &Store, choice: &mut Choice) -> Result<(), Store
     let holds = store.extra_retention(layout::SITES).await?.holds;
     for chosen in choice.chosen.iter_mut().filter(|it| it.app.is_none()) {
         choice.notices.extend(use_held(store, &holds, chosen, true).await?);
+    }
+    Ok(())
+}
+
+/// Lets a Restore of the whole store supply what an earlier one has left out.
+pub async fn finish_earlier(
+    ctx: &Context,
+    store: &Store,
+    choice: &mut Choice,
+) -> Result<(), SourceError> {
+    let holds = store.extra_retention(layout::SITES).await.map_err(|it| store_error(&it))?.holds;
+    for chosen in &mut choice.chosen {
+        chosen.earlier = unfinished(ctx, store, &holds, chosen).await?;
     }
     Ok(())
 }
@@ -183,8 +196,8 @@ fn earlier(entry: &CatalogueEntry) -> Earlier {
 /// Returns the backup of the Site's last restore, if that left objects out and the backup is still held.
 async fn unfinished(
     ctx: &Context,
+    store: &Store,
     holds: &[Hold],
-    entries: &[&CatalogueEntry],
     chosen: &Chosen,
 ) -> Result<Vec<Earlier>, SourceError> {
     let held: Vec<&Hold> = holds.iter().filter(|hold| hold.site_id == chosen.site.id).collect();
@@ -197,11 +210,11 @@ async fn unfinished(
     let Some(used) = last.and_then(|last| last.backup) else { return Ok(vec![]) };
     let applies =
         is_unused(chosen, &used.location) && held.iter().any(|hold| hold.location == used.location);
-    Ok(entries
-        .iter()
-        .filter(|it| applies && it.location == used.location)
-        .map(|it| earlier(it))
-        .collect())
+    if !applies {
+        return Ok(vec![]);
+    }
+    let entry = store.entry_of(&used.location).await.map_err(|error| store_error(&error))?;
+    Ok(Vec::from_iter(entry.iter().filter(|it| it.time <= chosen.time).map(earlier)))
 }
 
 /// Chooses the newest backup with a matching object for each selector.

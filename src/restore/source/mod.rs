@@ -10,8 +10,8 @@ pub mod usable;
 
 use crate::cluster::EventRecord;
 use crate::kinds::{
-    Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive, PlanBackup,
-    Reason, Restore, RestoreFailure, names,
+    Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive,
+    MissingObjects, PlanBackup, Reason, Restore, RestoreFailure, names,
 };
 use crate::restore::job::{Job, JobScope, SitePhase, SiteReport, failure};
 use crate::store::Identity;
@@ -27,6 +27,8 @@ pub struct Facts {
     pub choice: Option<Result<Choice, SourceError>>,
     /// The notices from restoring DeletionPolicies.
     pub policies: Vec<RestoreFailure>,
+    /// The cluster-scoped objects that the cluster lacks, if this reconcile has looked for them.
+    pub missing: Option<MissingObjects>,
     /// Why the Restore must not start.
     pub obstacle: Option<SourceError>,
 }
@@ -39,6 +41,7 @@ impl Facts {
             backups: vec![],
             choice: None,
             policies: vec![],
+            missing: None,
             obstacle: None,
         }
     }

@@ -11,7 +11,8 @@ use crate::kinds::{
 };
 use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
 use crate::store::{
-    CatalogueEntry, CataloguedApp, Identity, Listing, Purge, Safety, StoreError, layout,
+    CatalogueEntry, CataloguedApp, CataloguedKind, Identity, Listing, Purge, Safety, StoreError,
+    layout,
 };
 
 const MAX_NAMED: usize = 50;
@@ -431,6 +432,7 @@ impl Choice {
         for entry in listing.entries.iter().filter(|e| chosen.contains(e.location.as_str())) {
             for kind in entry.contents.iter().flat_map(|contents| &contents.kinds) {
                 if !serves(&kind.api_version, &kind.kind) {
+                    let kind = CataloguedKind { saved: None, ..kind.clone() };
                     *missing.entry(kind).or_insert(0_usize) += 1;
                 }
             }

@@ -16,6 +16,7 @@ fn app(id: &str, name: &str) -> CataloguedApp {
 /// Returns the catalogue entry `<name>-<hour>` of a site with these Apps.
 fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEntry {
     let certificate = CataloguedKind {
+        saved: None,
         api_version: "cert-manager.io/v1".into(),
         kind: "Certificate".into(),
         crd: "certificates.cert-manager.io".into(),

@@ -205,12 +205,18 @@ pub struct Contents {
 
 /// A cluster-scoped object that an object of the site names, or a ClusterRoleBinding for its
 /// ServiceAccounts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CataloguedReference {
     /// The key of the cluster-scoped object, for example `PriorityClass.scheduling.k8s.io/high`.
     pub object: String,
     /// The key of one object of the site that needs it.
     pub by: String,
+    /// The name of its copy among the shared objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved: Option<String>,
+    /// The manifest of a ClusterRoleBinding. It has only this Site's subjects, so it is not shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<Value>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -229,6 +235,9 @@ pub struct CataloguedKind {
     pub kind: String,
     /// The CRD that would serve the kind, for example `certificates.cert-manager.io`.
     pub crd: String,
+    /// The name of that CRD's copy among the shared objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved: Option<String>,
 }
 
 impl CatalogueEntry {

@@ -17,6 +17,7 @@ pub mod policies;
 pub mod records;
 mod restore_selection;
 pub mod scope;
+mod shared;
 pub mod timings;
 
 use bytes::Bytes;

@@ -19,6 +19,7 @@ mod repair;
 mod starting;
 mod suggested_requests;
 mod tenants;
+mod tickets;
 mod tiers;
 pub mod undo;
 
@@ -123,6 +124,11 @@ impl Office {
     /// Runs the blocks of a page that start with `prefix`, as this user.
     #[track_caller]
     fn follow(&self, user: &str, page: &str, prefix: &str) {
+        self.follow_with(&self.kubeconfig(user), page, prefix);
+    }
+
+    #[track_caller]
+    fn follow_with(&self, kubeconfig: &Path, page: &str, prefix: &str) {
         let blocks: Vec<_> =
             commands(page).into_iter().filter(|it| it.text.starts_with(prefix)).collect();
         assert!(!blocks.is_empty(), "{page} has no block that starts with {prefix:?}");
@@ -133,7 +139,7 @@ impl Office {
             ("kubectl-reprieve", exec(Path::new(PLUGIN))),
         ];
         let environment = [
-            ("KUBECONFIG", self.kubeconfig(user).display().to_string()),
+            ("KUBECONFIG", kubeconfig.display().to_string()),
             ("HOME", self.sandbox.dir().display().to_string()),
             ("STORE_URL", self.sandbox.store_url()),
         ];

@@ -228,6 +228,12 @@ pub fn volume(into: &str) -> Value {
     json!({"/metadata/name": "volume", "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/volume": spec})
 }
 
+/// Returns the changes that turn the base Restore into a file search.
+fn search(files: &Value) -> Value {
+    let report = json!({"type": "Files", "files": files});
+    json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": report})
+}
+
 pub fn rules() -> Vec<Case> {
     let case = |update| {
         move |kind, path, keywords: Keywords, good, bad| Case {
@@ -392,6 +398,20 @@ pub fn rules() -> Vec<Case> {
             &["source.atTime requires"],
             json!({"/spec/source": {"store": "All", "atTime": "2026-11-20T06:00:00Z"}}),
             json!({"/spec/source": {"sites": {"ids": ["site-1"]}, "atTime": "2026-11-20T06:00:00Z"}}),
+        ),
+        create(
+            "Restore",
+            ".spec.report",
+            &["type Files"],
+            search(&json!({"recipient": "age1"})),
+            search(&Value::Null),
+        ),
+        create(
+            "Restore",
+            ".spec.report.files",
+            &["only one"],
+            search(&json!({"recipient": "age1", "pattern": "*"})),
+            search(&json!({"recipient": "age1", "pattern": "*", "directory": "a"})),
         ),
         create(
             "Restore",

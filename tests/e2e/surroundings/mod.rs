@@ -180,11 +180,7 @@ fn a_purge_names_finalizers_and_a_restore_what_is_missing(cluster: &TestCluster)
 
     let restore = cluster.restore("acme", &json!({"deletionRequestRef": {"name": "second"}}));
     let notices = &restore["status"]["notices"];
-    expect_entry(
-        notices,
-        &["ReferenceMissing", "CronJob acme/report", "PriorityClass.scheduling.k8s.io/nightly"],
-    );
-    expect_entry(notices, &["ReferenceMissing", "Namespace acme", "acme-agent"]);
+    expect_entry(notices, &["ReferenceMissing", "PriorityClass nightly", "acme-agent"]);
     expect_entry(notices, &["ReferenceMissing", "Namespace acme", "default/acme-reads"]);
     expect_entry(notices, &["StatusRestoredLate", "ScaledObject acme/web"]);
     admin.kubectl("get -n acme deployment/web deployment/idle cronjob/report").expect_ok();

@@ -35,7 +35,12 @@ pub async fn missing_references(inputs: Inputs<'_>) -> Result<Vec<RestoreFailure
         else {
             continue;
         };
-        if plan.item(&by).is_none() {
+        // The Restore has one notice for those, with their manifests.
+        let is_saved = reference.saved.is_some() || reference.binding.is_some();
+        let is_mapped = context.data.storage_classes.contains_key(&needed.name);
+        if plan.item(&by).is_none()
+            || is_saved && !is_mapped && job.is_site() && !context.is_partial()
+        {
             continue;
         }
         if needed.kind == "StorageClass"
