@@ -116,6 +116,13 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              move:
+                description: |-
+                  If true, the Site moves to another cluster. Once it has stopped and has its last backup, a Restore with
+                  `spec.move` can start there. From then on, neither a cancellation nor an alert starts it here again, unless the
+                  annotation `reprieve.dev/not-moved` is set. Its tenant gets no notice of a deletion. Defaults to false.
+                nullable: true
+                type: boolean
               namespaces:
                 description: |-
                   Releases only these namespaces, at most 15. The Site keeps its other namespaces. Requires the
@@ -229,6 +236,8 @@ spec:
               rule: "!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'"
             - message: "namespaces requires action: Release and exactly one ID"
               rule: "!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1"
+            - message: move requires the deletion of exactly one Site
+              rule: "!(has(self.move) && self.move) || (!has(self.action) || self.action == 'Delete') && self.target.kind == 'Site' && self.target.ids.size() == 1"
             - message: >-
                 a confirmed DeletionRequest cannot become a draft; cancel it and create a new
                 one
@@ -1867,9 +1876,9 @@ spec:
             has refused can be corrected, so cancel this one and create a new one
           rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || self.spec.target == oldSelf.spec.target && self.spec.reason == oldSelf.spec.reason && has(self.spec.tenantMessage) == has(oldSelf.spec.tenantMessage) && (!has(self.spec.tenantMessage) || self.spec.tenantMessage == oldSelf.spec.tenantMessage) && has(self.spec.ticket) == has(oldSelf.spec.ticket) && (!has(self.spec.ticket) || self.spec.ticket == oldSelf.spec.ticket) && has(self.spec.maxEntities) == has(oldSelf.spec.maxEntities) && (!has(self.spec.maxEntities) || self.spec.maxEntities == oldSelf.spec.maxEntities) && has(self.spec.retentionSeconds) == has(oldSelf.spec.retentionSeconds) && (!has(self.spec.retentionSeconds) || self.spec.retentionSeconds == oldSelf.spec.retentionSeconds) && has(self.spec.override) == has(oldSelf.spec.override) && (!has(self.spec.override) || self.spec.override == oldSelf.spec.override) && (has(self.spec.expectedAlerts) && self.spec.expectedAlerts.size() > 0 ? has(oldSelf.spec.expectedAlerts) && self.spec.expectedAlerts == oldSelf.spec.expectedAlerts : !has(oldSelf.spec.expectedAlerts) || oldSelf.spec.expectedAlerts.size() == 0)"
         - message: >-
-            action, notBeforeTime and namespaces are immutable; only a request that the
-            operator has refused can be corrected, so cancel this one and create a new one
-          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces)"
+            move, action, notBeforeTime and namespaces are immutable; only a request that
+            the operator has refused can be corrected, so cancel this one and create a new one
+          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces) && (has(self.spec.move) && self.spec.move) == (has(oldSelf.spec.move) && oldSelf.spec.move)"
     selectableFields:
     - jsonPath: .status.state
     served: true

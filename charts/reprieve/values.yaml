@@ -16,6 +16,8 @@ store:
   # Restore from the store without writing to it, for example in a rehearsal. Read-only credentials
   # are sufficient.
   readOnly: false
+  # The store of another cluster, from which you move tenants here. Reprieve only reads it.
+  sourceUrl: ""
   pvc:
     # Keep the backups on the PVC `reprieve-store`, with one operator Pod. They are lost with the
     # cluster, so use this only for a trial.

@@ -11,6 +11,7 @@ use axum::serve::ListenerExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::data::gateway::router;
+use crate::store::Options;
 use crate::store::data::files::RepositoryFiles;
 
 /// Arguments of `reprieve gateway`.
@@ -27,6 +28,9 @@ pub struct Args {
         default_value_t = 30
     )]
     store_timeout_seconds: u64,
+    /// Another cluster's store, which is only read. Use the operator's --source-store-url.
+    #[arg(long, env = "REPRIEVE_SOURCE_STORE_URL", value_name = "URL")]
+    source_store_url: Option<String>,
     /// Refuse all uploads.
     #[arg(long, env = "REPRIEVE_STORE_READ_ONLY")]
     store_read_only: bool,
@@ -46,8 +50,11 @@ pub fn main(args: &Args) -> Result<ExitCode> {
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     runtime.block_on(async {
         let timeout = Duration::from_secs(args.store_timeout_seconds);
-        let files = RepositoryFiles::open(&args.store_url, timeout)?;
-        let app = router(files, args.ticket_key_file.clone(), args.store_read_only);
+        let options = || Options { timeout, ..Options::new(&args.store_url) };
+        let files = RepositoryFiles::open(&options())?;
+        let source = args.source_store_url.as_ref().map(|url| options().for_source(url));
+        let source = source.as_ref().map(RepositoryFiles::open).transpose()?;
+        let app = router(files, source, args.ticket_key_file.clone(), args.store_read_only);
         let listener = super::listen::bind(args.listen).await;
         let listener = listener.with_context(|| format!("cannot listen on {}", args.listen))?;
         let mut stop = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;

@@ -53,6 +53,8 @@ pub enum Progress {
 pub struct Movers {
     pub(super) ctx: Context,
     pub(super) store: Store,
+    /// Whether the repositories are those in the source store.
+    reads_source: bool,
     pub(super) settings: Arc<MoverSettings>,
     pub(crate) queue: Queue,
     pub(super) roster: Arc<Mutex<Roster>>,
@@ -111,6 +113,7 @@ impl Movers {
         Self {
             ctx,
             store,
+            reads_source: false,
             settings: Arc::new(settings),
             queue,
             roster: Arc::default(),
@@ -118,6 +121,11 @@ impl Movers {
             mount_results: Arc::default(),
             larger_volumes: Arc::default(),
         }
+    }
+
+    /// Returns the movers for a Site that moves here.
+    pub fn reading_source(self) -> Self {
+        Self { reads_source: true, ..self }
     }
 
     pub fn keep_last_snapshot(&self) -> bool {
@@ -394,7 +402,11 @@ impl Movers {
         seconds: i64,
     ) -> Result<Result<Value, Failure>> {
         let unreadable = |why: String| Ok(Err(Failure::new(Cause::Permanent, why)));
-        let key = match self.store.data_key(repository).await {
+        let (store, access) = match self.store.source() {
+            Some(source) if self.reads_source => (source, Access::ReadSource),
+            _ => (&self.store, access),
+        };
+        let key = match store.data_key(repository).await {
             Ok(Some(key)) => key,
             Ok(None) => {
                 return unreadable(repository.describe_missing_key());

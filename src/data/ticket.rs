@@ -15,6 +15,8 @@ pub enum Access {
     Read,
     /// Read files and add new ones.
     Append,
+    /// Read files in the store of the cluster from which a Site moves here.
+    ReadSource,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +37,11 @@ impl TicketKey {
 
     /// Returns a ticket that is valid until the Unix time `expiry`.
     pub fn issue(&self, repository: &Repository, access: Access, expiry: i64) -> String {
-        let access = if access == Access::Read { "read" } else { "append" };
+        let access = match access {
+            Access::Read => "read",
+            Access::Append => "append",
+            Access::ReadSource => "source",
+        };
         let claims = format!("{access}.{expiry}");
         let signature = hmac::sign(&self.0, &statement(repository, &claims));
         format!("{claims}.{}", URL_SAFE_NO_PAD.encode(signature))
@@ -53,7 +59,11 @@ impl TicketKey {
             let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
             hmac::verify(&self.0, &statement(repository, claims), &signature).ok()?;
             let (access, expiry) = claims.split_once('.')?;
-            let access = if access == "append" { Access::Append } else { Access::Read };
+            let access = match access {
+                "append" => Access::Append,
+                "source" => Access::ReadSource,
+                _ => Access::Read,
+            };
             Some((access, expiry.parse::<i64>().ok()?))
         };
         let (access, expiry) = signed().ok_or(Rejected::Invalid)?;
@@ -79,7 +89,7 @@ mod tests {
     #[test]
     fn a_ticket_is_valid_for_one_repository_one_key_and_a_limited_time() {
         let own = Repository::new("site-1", "g1");
-        for access in [Access::Read, Access::Append] {
+        for access in [Access::Read, Access::Append, Access::ReadSource] {
             let ticket = key(1).issue(&own, access, 100);
             assert_eq!(key(1).check(&ticket, &own, 99), Ok(access));
             assert_eq!(key(1).check(&ticket, &own, 100), Err(Rejected::Expired));

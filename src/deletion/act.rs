@@ -178,7 +178,7 @@ async fn create_backup(
     if drills::required_before_purge(facts.all_policies()) {
         labels.insert(names::LABEL_DRILL_ASKED.to_owned(), "true".to_owned());
     }
-    if stored_data::required_before_purge(facts.all_policies()) {
+    if stored_data::required_before_purge(&facts.request, facts.all_policies()) {
         labels.insert(names::LABEL_DATA_ASKED.to_owned(), "true".to_owned());
     }
     let spec = BackupSpec {

@@ -115,6 +115,10 @@ async fn reconcile(
         Err(error) if is_conflict(&error) => return Ok(requeue_after_conflict(&request, &error)),
         written => drop(written?),
     }
+    // The other cluster waits for the record of a handover.
+    if facts.request.spec.r#move && old != Some(&decision.status) {
+        ctx.requests_changed.notify_one();
+    }
     // A draft is counted from its confirmation.
     let is_inert = facts.request.spec.draft || decision.status.is_from_elsewhere();
     let confirmed = old.is_some_and(is_draft_status) && !is_draft_status(&decision.status);

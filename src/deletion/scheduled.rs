@@ -27,7 +27,7 @@ const RETRY: Duration = Duration::from_secs(30);
 const RELOAD: Duration = Duration::from_secs(600);
 
 pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
-    let changed = Arc::new(Notify::new());
+    let changed = ctx.requests_changed.clone();
     for selector in [approved::AWAITING, "status.state=Approved", approved::SELECTOR] {
         let api = Api::<PartialObjectMeta<DeletionRequest>>::all(ctx.client.clone());
         let signal = changed.clone();

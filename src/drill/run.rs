@@ -151,6 +151,7 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
     Restore {
         metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
         spec: RestoreSpec {
+            r#move: false,
             confirm_plan: None,
             source: RestoreSource { drill: Some(drill), ..RestoreSource::default() },
             parallelism: PARALLELISM,

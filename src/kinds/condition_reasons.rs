@@ -73,9 +73,9 @@ conditions! {
             PurgedBefore EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
             SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded OverrideRequired
             OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged InvalidNamespace
-            ReleasedFromReprieve Erased HandledElsewhere;
+            ReleasedFromReprieve Erased HandledElsewhere CannotMove;
         Reconciling: Progressing;
-        Stalled: Stalled WriteRefused Rejected Expired EntityTypeMismatch UnknownId AmbiguousId
+        Stalled: Stalled WriteRefused HandedOver CannotMove Rejected Expired EntityTypeMismatch UnknownId AmbiguousId
             InOtherRequest EntityNotActive SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded
             OverrideRequired OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged
             InvalidNamespace;
@@ -110,7 +110,7 @@ conditions! {
         Reconciled: ReconcileFailed;
     }
     "Restore" {
-        Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
+        Succeeded: Verified Progressing RequestStillOpen AwaitingHandover Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
@@ -119,7 +119,7 @@ conditions! {
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
             RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown AwaitingWave ReplicasMayDiverge SavedSeparately;
-        Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
+        Reconciling: Progressing RequestStillOpen AwaitingHandover Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp AwaitingWave;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome

@@ -176,6 +176,8 @@ pub const ANNOTATION_REQUESTED_BY: &str = "reprieve.dev/requested-by";
 pub const ANNOTATION_REJECTION_REASON: &str = "reprieve.dev/rejection-reason";
 /// Annotation on a DeletionRequest: the authenticated user who cancelled it.
 pub const ANNOTATION_CANCELLED_BY: &str = "reprieve.dev/cancelled-by";
+/// Annotation on the DeletionRequest of a move: the tenant runs in no other cluster, so it may start here again.
+pub const ANNOTATION_NOT_MOVED: &str = "reprieve.dev/not-moved";
 /// Annotation on a DeletionRequest: the reason for its cancellation, as free text.
 pub const ANNOTATION_CANCEL_REASON: &str = "reprieve.dev/cancel-reason";
 /// Annotation on the namespaces of a Site under a legal hold. Only the operator may set it. The guard

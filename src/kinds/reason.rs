@@ -484,6 +484,13 @@ reasons! {
     ),
     /// Another cluster with the same backup store has ended this request, or has held its Sites.
     HandledElsewhere: Some("No action is needed. To repeat the request, give it another name."),
+    /// The Site of a move has Pods that a hold cannot stop.
+    CannotMove: Some("Delete those Pods or give them a Deployment, and request the move again."),
+    /// The Site of a move stays stopped, because it may run in the other cluster.
+    HandedOver: Some(
+        "If an alert is the cause, the purge continues when it ends. If the tenant must run here again, stop it in \
+         the other cluster, and run `kubectl reprieve cancel NAME --not-moved`."
+    ),
     /// The entity was released and returned to its previous state.
     Released: None,
     /// The entity is held.
@@ -639,6 +646,10 @@ reasons! {
     /// The DeletionRequest has not ended.
     RequestStillOpen: Some(
         "Cancel the DeletionRequest or wait until it ends. The Restore then starts."
+    ),
+    /// The Site of a move may still run in its old cluster.
+    AwaitingHandover: Some(
+        "In that cluster, run `kubectl reprieve request site ID --move`, and have it approved. The Restore then starts."
     ),
     /// The ID has no backup from the requested time or earlier.
     NoBackupSoEarly: Some(

@@ -55,6 +55,9 @@ pub struct CancelArgs {
     /// Why the DeletionRequest is cancelled, for its history.
     #[arg(short, long, value_name = "TEXT")]
     reason: Option<String>,
+    /// For a move, confirm that the tenant does not run in the other cluster, and that no Restore waits there.
+    #[arg(long)]
+    not_moved: bool,
 }
 
 pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
@@ -194,6 +197,9 @@ async fn prompt_for_approval(
 
 pub async fn reject(session: &Session, args: &RejectArgs) -> Result<Exit> {
     let request = get_open_request(session, &args.name).await?;
+    if request.has_handed_over() {
+        bail!("its tenant may run in another cluster. See `kubectl reprieve cancel --help`");
+    }
     require::<DeletionRequest>(&session.client, "patch", &args.name, "reprieve-approver").await?;
     let user = session.user().await?;
     let digest = digest(&request).unwrap_or_else(|| "none".to_owned());
@@ -225,6 +231,17 @@ pub async fn cancel(session: &Session, args: &CancelArgs) -> Result<Exit> {
     let name = &kinds::name::<DeletionRequest>(&args.name)?;
     let request = get_open_request(session, name).await?;
     require::<DeletionRequest>(&session.client, "patch", name, "reprieve-restorer").await?;
+    if request.has_handed_over() && !args.not_moved {
+        bail!(
+            "the tenant of DeletionRequest {name} may run in another cluster, so nothing was changed. To start it \
+             here, make sure that it cannot run there, and add --not-moved"
+        );
+    }
+    if args.not_moved {
+        let change =
+            json!({ "metadata": { "annotations": { names::ANNOTATION_NOT_MOVED: "true" } } });
+        session.patch::<DeletionRequest>(name, &change, "cancel the move").await?;
+    }
     if !request.spec.cancel {
         // The guard cannot set the user before Kubernetes 1.36.
         let user = session.user().await?;

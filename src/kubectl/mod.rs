@@ -51,7 +51,6 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
 use crate::cli::{adopt, version};
-use crate::kinds::RequestAction;
 
 /// Public for the test in a browser.
 pub use self::view::timeline::page::render as timeline_page;
@@ -88,7 +87,7 @@ enum Command {
     Plan(request::PlanArgs),
     /// Request a deletion: review the plan, confirm it and submit it for approval.
     #[command(override_usage = target_usage("request --reason <TEXT>"))]
-    Request(request::DeleteArgs),
+    Request(request::DeleteOrMoveArgs),
     /// Request that Sites, or some namespaces of one, are released from Reprieve.
     ///
     /// The namespaces and their objects stay. The request needs the same approvals as a deletion. In the
@@ -279,12 +278,8 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
     };
     match &cli.command {
         Command::Plan(args) => request::plan(&session().await?, args).await,
-        Command::Request(args) => {
-            request::delete(&session().await?, args, RequestAction::Delete).await
-        }
-        Command::Erase(args) => {
-            request::delete(&session().await?, args, RequestAction::Erase).await
-        }
+        Command::Request(args) => request::delete(&session().await?, args).await,
+        Command::Erase(args) => request::erase(&session().await?, args).await,
         Command::Release(args) => request::release(&session().await?, args).await,
         Command::History(query) => history::history(&session().await?, query).await,
         Command::LegalHold(args) => legal_hold::legal_hold(&session().await?, args).await,

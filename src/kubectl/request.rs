@@ -16,7 +16,9 @@ use super::{Exit, Interrupted, approve, ids, manifests, status};
 use crate::cli::terminal::{confirm, is_interactive};
 use crate::cli::times;
 use crate::kinds::format::counted;
-use crate::kinds::{DeletionRequest, RequestAction, RequestState, Time, names};
+use crate::kinds::{
+    DeletionRequest, DeletionRequestSpec, RequestAction, RequestState, Time, names,
+};
 
 /// How long the operator may take to reconcile a confirmed request.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +38,15 @@ pub struct DeleteArgs {
     request: RequestArgs,
     #[command(flatten)]
     window: Window,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct DeleteOrMoveArgs {
+    #[command(flatten)]
+    delete: DeleteArgs,
+    /// The Site moves to another cluster, where `restore site ID --move` starts it once it has stopped here.
+    #[arg(long = "move")]
+    moves: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -177,21 +188,30 @@ async fn preview(session: &Session, manifest: &DeletionRequest) -> Result<Exit> 
     Ok(if refused { Exit::Unsuccessful } else { Exit::Success })
 }
 
-/// Requests a deletion or an erasure.
-pub async fn delete(session: &Session, args: &DeleteArgs, action: RequestAction) -> Result<Exit> {
-    request(session, &args.request, action, args.window.retention_seconds, &[]).await
+pub async fn delete(session: &Session, args: &DeleteOrMoveArgs) -> Result<Exit> {
+    let DeleteArgs { request: own, window } = &args.delete;
+    request(session, own, RequestAction::Delete, |spec| {
+        spec.retention_seconds = window.retention_seconds;
+        spec.r#move = args.moves;
+    })
+    .await
+}
+
+pub async fn erase(session: &Session, args: &DeleteArgs) -> Result<Exit> {
+    let window = args.window.retention_seconds;
+    request(session, &args.request, RequestAction::Erase, |it| it.retention_seconds = window).await
 }
 
 pub async fn release(session: &Session, args: &ReleaseArgs) -> Result<Exit> {
-    request(session, &args.request, RequestAction::Release, None, &args.namespace).await
+    let namespaces = Some(args.namespace.clone()).filter(|all| !all.is_empty());
+    request(session, &args.request, RequestAction::Release, |it| it.namespaces = namespaces).await
 }
 
 async fn request(
     session: &Session,
     args: &RequestArgs,
     action: RequestAction,
-    retention_seconds: Option<i64>,
-    namespaces: &[String],
+    complete: impl FnOnce(&mut DeletionRequestSpec),
 ) -> Result<Exit> {
     if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
@@ -201,10 +221,9 @@ async fn request(
     }
     let (name, ticket) = (args.name.as_deref(), args.ticket.as_deref());
     let mut manifest = args.scope.manifest(session, name, &args.reason, ticket).await?;
-    manifest.spec.retention_seconds = retention_seconds;
+    complete(&mut manifest.spec);
     if action != RequestAction::Delete {
         manifest.spec.action = Some(action);
-        manifest.spec.namespaces = Some(namespaces.to_vec()).filter(|all| !all.is_empty());
         manifest.metadata.generate_name = Some(format!("{action:?}-").to_lowercase());
     }
     if args.dry_run {

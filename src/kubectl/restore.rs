@@ -75,6 +75,10 @@ pub struct Args {
     /// --at, also replace a lost Site that has just come back from a later backup.
     #[arg(long, conflicts_with = "object")]
     replace: bool,
+    /// Move the Site here from the cluster whose store is the chart value `store.sourceUrl`. It waits until
+    /// `request site ID --move` has stopped the Site there.
+    #[arg(long = "move", conflicts_with_all = ["at", "object", "replace", "attach_disks", "selector"])]
+    moves: bool,
     /// Show what would be created, skipped or refused, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -179,6 +183,7 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         "metadata": { "name": args.name, "generateName": "restore-" },
         "spec": {
         "source": source,
+        "move": args.moves,
         "includePurged": args.include_purged,
         "acceptDataLoss": args.accept_data_loss,
         "runHooks": args.run_hooks,

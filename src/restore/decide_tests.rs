@@ -25,6 +25,7 @@ fn facts(status: Option<Value>) -> Facts {
         request.as_ref().map(crate::restore::source::selection::purged).filter(|it| !it.is_empty());
     let choice = purged.map(|it| Ok(crate::restore::source::selection::purged_sites(&it)));
     Facts {
+        missing: None,
         restore: serde_json::from_value(restore).unwrap(),
         request,
         backups: vec![],

@@ -263,7 +263,7 @@ impl Reconciler {
             cluster,
             defaults: Arc::default(),
             policies: Arc::default(),
-            store: self.store.clone(),
+            store: source::moving::store_of(restore, &self.store).unwrap_or(&self.store).clone(),
             restore: restore.name_any(),
             uid: uid.to_owned(),
             created: created.unwrap_or_else(|| self.ctx.now()),
@@ -288,8 +288,11 @@ impl Reconciler {
             journal_settled: Arc::default(),
             restores: self.restores.clone(),
             undone: Arc::default(),
-            data: restore.spec.data.clone().unwrap_or_default(),
-            movers: self.movers.clone(),
+            data: restore.spec.data(),
+            movers: self
+                .movers
+                .clone()
+                .map(|it| if restore.spec.r#move { it.reading_source() } else { it }),
             confirmed: None,
             turns: Turns::of(
                 restore.status.as_ref().and_then(|it| it.waves.clone()).unwrap_or_default(),

@@ -10,6 +10,9 @@ use super::crypto::signing::Keys;
 use super::error::StoreError;
 use crate::kinds::names::{IDENTITY, KEYS_MOUNT, SIGNING_KEY};
 
+const SOURCE_IDENTITY: &str = "source-identity.txt";
+const SOURCE_PUBLIC_KEY: &str = "source-signing-public.pem";
+
 /// The backup store flags, shared by every command that uses the store.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Store")]
@@ -109,6 +112,20 @@ impl StoreArgs {
             timeout: Duration::from_secs(self.store_timeout_seconds),
             ..Options::new(&self.store_url)
         })
+    }
+
+    /// Returns the options for another cluster's store. Its keys apply to no other store.
+    pub fn source_options(&self, url: &str) -> Result<Options, StoreError> {
+        let mut options = self.options()?.for_source(url);
+        let file = |name: &str| Some(self.keys_dir.join(name)).filter(|it| it.exists());
+
+        if let Some(file) = file(SOURCE_IDENTITY) {
+            options.encryption.load_identities(&file)?;
+        }
+        if let Some(file) = file(SOURCE_PUBLIC_KEY) {
+            options.keys.trust(&file)?;
+        }
+        Ok(options)
     }
 
     fn usual_key(&self, name: &str) -> Option<PathBuf> {

@@ -63,6 +63,7 @@ mod ownership;
 mod pages;
 pub mod pins;
 mod sign;
+mod source;
 pub mod survey;
 
 pub use archive::format::{Archive, Entry, Header, Identity, Manifest, RawEntry};

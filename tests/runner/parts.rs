@@ -72,7 +72,8 @@ pub const RECOVERY_PATHS: [&str; 8] = [
 ];
 
 /// The exceptions to the rule that exactly the tests in `real_node` run one real node at a time.
-const REAL_NODES: [(&str, usize); 3] = [
+const REAL_NODES: [(&str, usize); 4] = [
+    ("real_node::tickets::moves::a_tenant_moves_with_its_files_and_runs_only_once", 2),
     ("demo::demo_passes_its_checks_and_cleans_up", 1),
     ("demo::demo_with_data_recovers_every_row_from_the_store", 1),
     ("real_node::clusters::a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume", 2),

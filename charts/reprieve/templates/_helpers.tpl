@@ -41,6 +41,9 @@ REPRIEVE_STORE_URL: {{ .Values.store.url | default "file:///var/lib/reprieve/tri
 {{- if .Values.store.readOnly }}
 REPRIEVE_STORE_READ_ONLY: "true"
 {{- end }}
+{{- with .Values.store.sourceUrl }}
+REPRIEVE_SOURCE_STORE_URL: {{ . | quote }}
+{{- end }}
 {{- if eq (toString .Values.guard.mode) "Warn" }}
 REPRIEVE_GUARD_MODE: Warn
 {{- end }}

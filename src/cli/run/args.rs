@@ -26,6 +26,12 @@ pub struct Args {
     #[command(flatten)]
     pub(super) store: StoreArgs,
 
+    /// URL of another cluster's store, from which a Restore with `spec.move` reads. Nothing is written to it. Its
+    /// keys are source-identity.txt and source-signing-public.pem in --keys-dir. A variable with the prefix SOURCE_,
+    /// such as SOURCE_AWS_ACCESS_KEY_ID, replaces the store's for it.
+    #[arg(long, env = "REPRIEVE_SOURCE_STORE_URL", value_name = "URL")]
+    pub(super) source_store_url: Option<String>,
+
     /// How long the store's owner must miss its heartbeats before a cluster that has never seen it
     /// running takes over. The owner writes up to eight heartbeats in this time. It stops writing to the
     /// store after half of this time without a successful heartbeat. If two clusters use different

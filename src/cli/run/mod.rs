@@ -98,7 +98,11 @@ async fn run(args: &Args) -> Result<ExitCode> {
         );
     }
     let opened = args.store.open().await;
-    let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
+    let mut store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
+    if let Some(url) = &args.source_store_url {
+        let opened = args.store.source_options(url).and_then(|it| store.with_source(it));
+        store = opened.context("cannot open the source store (--source-store-url)")?;
+    }
     store.require_ownership();
     let pages =
         args.pages().context("cannot open the location for tenant status pages (--pages-url)")?;

@@ -59,6 +59,8 @@ pub struct Context {
     pub guard_mode: Mode,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
+    /// Wakes the loop that records approved DeletionRequests.
+    pub requests_changed: Arc<Notify>,
     /// Signals that a Backup has left a base snapshot that it should have deleted.
     pub base_left: Arc<Notify>,
     /// Wakes the loop that lifts the fences of ended operations.
@@ -107,6 +109,7 @@ impl Context {
             guard: Arc::default(),
             guard_mode: Mode::default(),
             erase_ordered: Arc::default(),
+            requests_changed: Arc::default(),
             base_left: Arc::default(),
             fence_written: Arc::default(),
             endpoints: Arc::default(),

@@ -39,6 +39,7 @@ const LIST_V2: &str = "application/vnd.x.restic.rest.v2";
 
 struct Gateway {
     files: RepositoryFiles,
+    source: Option<RepositoryFiles>,
     /// The key is read for each request, so that it can be replaced without a restart.
     key_file: PathBuf,
     read_only: bool,
@@ -69,9 +70,14 @@ fn unavailable(error: object_store::Error) -> Refusal {
     refuse(StatusCode::BAD_GATEWAY, "the backup store is unavailable")
 }
 
-pub fn router(files: RepositoryFiles, key_file: PathBuf, read_only: bool) -> Router {
+pub fn router(
+    files: RepositoryFiles,
+    source: Option<RepositoryFiles>,
+    key_file: PathBuf,
+    read_only: bool,
+) -> Router {
     let (budget, requests) = (Budget::default(), Semaphore::new(MAX_REQUESTS));
-    let gateway = Gateway { files, key_file, read_only, budget, requests };
+    let gateway = Gateway { files, source, key_file, read_only, budget, requests };
     let router = Router::new().route("/livez", get(|| async { "ok\n" }));
     router.fallback(serve).with_state(Arc::new(gateway))
 }
@@ -103,13 +109,19 @@ impl Gateway {
             Target::List(kind) => kind.directory().to_owned(),
             Target::File(kind, id) => kind.path(id),
         };
+        let files = match access {
+            Access::ReadSource => self.source.as_ref().ok_or_else(|| {
+                refuse(StatusCode::SERVICE_UNAVAILABLE, "this gateway has no source store")
+            })?,
+            Access::Read | Access::Append => &self.files,
+        };
         let may_append = access == Access::Append && !self.read_only;
         match (head.method, target) {
             (Method::POST | Method::DELETE, Target::File(Kind::Locks, _)) => Ok(().into_response()),
-            (Method::GET, Target::List(_)) => self.list(&repository, &name).await,
-            (Method::GET, _) => self.read(&repository, &name, &head.headers).await,
+            (Method::GET, Target::List(_)) => Self::list(files, &repository, &name).await,
+            (Method::GET, _) => Self::read(files, &repository, &name, &head.headers).await,
             (Method::HEAD, Target::Config | Target::File(..)) => {
-                let size = self.files.size(&repository, &name).await?;
+                let size = files.size(&repository, &name).await?;
                 Ok([(CONTENT_LENGTH, size)].into_response())
             }
             (Method::POST, Target::File(Kind::Data | Kind::Index | Kind::Snapshots, id))
@@ -138,8 +150,8 @@ impl Gateway {
     }
 
     /// Streams the list once the store has responded. A later error cuts it off, which leaves invalid JSON.
-    async fn list(&self, repository: &Repository, directory: &str) -> Reply {
-        let (mut files, mut separator) = (self.files.list(repository, directory).fuse(), "");
+    async fn list(files: &RepositoryFiles, repository: &Repository, directory: &str) -> Reply {
+        let (mut files, mut separator) = (files.list(repository, directory).fuse(), "");
         let first = files.try_next().await?;
         let files = stream::iter(first.map(Ok)).chain(files).map_ok(move |file| {
             let Some(name) = file.location.filename().filter(|name| is_id(name)) else {
@@ -154,16 +166,21 @@ impl Gateway {
         Ok(([(CONTENT_TYPE, LIST_V2)], body).into_response())
     }
 
-    async fn read(&self, repository: &Repository, name: &str, headers: &HeaderMap) -> Reply {
+    async fn read(
+        files: &RepositoryFiles,
+        repository: &Repository,
+        name: &str,
+        headers: &HeaderMap,
+    ) -> Reply {
         let invalid = || refuse(StatusCode::RANGE_NOT_SATISFIABLE, "the range is invalid");
         let range = header(headers, RANGE).map(|text| request::range(text).ok_or_else(invalid));
         // restic asks for a whole file in this way, and an empty file has no valid range.
         let range = range.transpose()?.filter(|range| *range != (0..).into());
-        let file = match self.files.read(repository, name, range.clone()).await {
+        let file = match files.read(repository, name, range.clone()).await {
             Ok(file) => file,
             // Tell a truncated file from an outage, which restic would wait for.
             Err(error) => {
-                let size = self.files.size(repository, name).await?;
+                let size = files.size(repository, name).await?;
                 let is_outside = range.is_some_and(|range| range.as_range(size).is_err());
                 return Err(if is_outside { invalid() } else { error.into() });
             }

@@ -33,7 +33,7 @@ impl Fixture {
         let (objects, key) = (Arc::new(InMemory::new()), tempfile::NamedTempFile::new().unwrap());
         std::fs::write(&key, KEY).unwrap();
         let files = RepositoryFiles::over(objects.clone());
-        Self { objects, router: router(files, key.path().to_owned(), read_only), key }
+        Self { objects, router: router(files, None, key.path().to_owned(), read_only), key }
     }
 
     async fn send(&self, line: &str, ticket: &str, body: &str) -> (u16, String) {
@@ -97,7 +97,7 @@ async fn a_list_that_the_store_fails_is_an_outage() {
     std::os::unix::fs::symlink(&index, index.join("loop")).unwrap();
     let store = object_store::local::LocalFileSystem::new_with_prefix(&directory).unwrap();
     gateway.router =
-        router(RepositoryFiles::over(Arc::new(store)), gateway.key.path().to_owned(), false);
+        router(RepositoryFiles::over(Arc::new(store)), None, gateway.key.path().to_owned(), false);
     assert_eq!(gateway.send("GET /a/g/index/", &ticket("a", Access::Read, 60), "").await.0, 502);
 }
 
@@ -108,8 +108,8 @@ async fn an_upload_that_lands_below_the_mount_point_is_an_outage() {
     std::fs::create_dir_all(mount.join("data/a/g")).unwrap();
     std::fs::write(mount.join("data/a/g/config"), "config").unwrap();
     let url = format!("file://{}", mount.display());
-    let files = RepositoryFiles::open(&url, std::time::Duration::from_secs(1)).unwrap();
-    gateway.router = router(files, gateway.key.path().to_owned(), false);
+    let files = RepositoryFiles::open(&crate::store::Options::new(&url)).unwrap();
+    gateway.router = router(files, None, gateway.key.path().to_owned(), false);
     let (file, ticket) = (format!("a/g/index/{}", id("new")), ticket("a", Access::Append, 60));
     let upload = async || gateway.send(&format!("POST /{file}"), &ticket, "new").await.0;
 

@@ -3,7 +3,7 @@
 
 use super::decision::{Decision, end, evaluate_gates, progress, requested_ending, seal};
 use super::hold::hold;
-use super::{erase, purge, release, unmanage};
+use super::{erase, moving, purge, release, unmanage};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::backup::record_backups;
@@ -108,6 +108,9 @@ pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time
     let mut decision = match ending {
         _ if action == RequestAction::Release => unmanage::decide(&input, status, ending),
         _ if action == RequestAction::Erase => erase::decide(&input, status, ending),
+        Some(ending) if moving::would_run_twice(&input) && recorded_ending(&status).is_none() => {
+            moving::stay_stopped(&input, status, &ending)
+        }
         Some(ending) => release::release(&input, status, ending),
         None if state == RequestState::Held => hold(&input, status),
         None => purge::purge(&input, status),

@@ -11,6 +11,7 @@ mod draft_tests;
 mod erase;
 mod fences;
 mod hold;
+mod moving;
 #[cfg(test)]
 mod overview_tests;
 mod protection;
@@ -226,6 +227,11 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     // Refuse immediately, because waiting cannot fix an exceeded limit.
     if let Some(limit) = unmet_condition(&status, ConditionType::WithinBlastRadius) {
         let ending = Ending { state: RequestState::Refused, reason: limit.0, message: limit.1 };
+        return end(facts, status, ending, now);
+    }
+    let is_unseen = before.is_none() || facts.request.spec.draft;
+    if let Some(ending) = moving::refusal(&plan).filter(|_| facts.request.spec.r#move && is_unseen)
+    {
         return end(facts, status, ending, now);
     }
     let guard = closed_gate(&input, &status, ConditionType::GuardInPlace).map(|(_, why)| why.text);

@@ -15,7 +15,8 @@ use crate::kinds::{
 const MAX_LISTED: usize = 20;
 
 pub(super) fn stops_workloads(input: &GateInput<'_>) -> bool {
-    effective_policies(input).iter().any(|policy| policy.quarantine == Quarantine::ScaleDown)
+    input.facts.request.spec.r#move
+        || effective_policies(input).iter().any(|policy| policy.quarantine == Quarantine::ScaleDown)
 }
 
 /// Returns since when the hold has been stopping the workloads, or has found them stopped.
@@ -50,7 +51,8 @@ pub(super) fn report_running(
         is_known &= observed.is_some();
         for Running { owner, is_rolling_out } in observed.unwrap_or_default() {
             // A user can end a rollout, so that is no workload which cannot stop.
-            if is_rolling_out || !entity.runs_on.contains(&owner) {
+            if is_rolling_out || input.facts.request.spec.r#move || !entity.runs_on.contains(&owner)
+            {
                 awaited.push(owner.clone());
             }
             running.push(owner);

@@ -1,16 +1,18 @@
-//! The checks for a policy with `dataBeforePurge`. Pure.
+//! The checks for a move, and for a policy with `dataBeforePurge`. Pure.
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
-use crate::kinds::{DeletionPolicySpec, Reason};
+use crate::kinds::{DeletionPolicySpec, DeletionRequest, Reason};
 
+/// The other cluster of a move has only the copies.
 pub fn required_before_purge<'a>(
+    request: &DeletionRequest,
     mut policies: impl Iterator<Item = &'a DeletionPolicySpec>,
 ) -> bool {
-    policies.any(|policy| policy.backup.data_before_purge)
+    request.spec.r#move || policies.any(|policy| policy.backup.data_before_purge)
 }
 
 fn is_required(input: &GateInput<'_>) -> bool {
-    required_before_purge(effective_policies(input).iter())
+    required_before_purge(&input.facts.request, effective_policies(input).iter())
 }
 
 /// Describes the first PVC that can be purged only with an override.
@@ -18,7 +20,8 @@ pub(super) fn first_uncopyable(input: &GateInput<'_>) -> Option<String> {
     pending_entities(input).filter(|_| is_required(input)).find_map(|(entity, live)| {
         let (claim, why) = live?.first_uncopyable()?;
         Some(format!(
-            "the policy requires the data of PVC {claim} of {entity} in the backup store, but {why}"
+            "{} requires the data of PVC {claim} of {entity} in the backup store, but {why}",
+            if input.facts.request.spec.r#move { "a move" } else { "the policy" }
         ))
     })
 }

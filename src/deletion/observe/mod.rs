@@ -126,7 +126,8 @@ pub(crate) async fn observe(
         guard,
         ..Facts::of(request, ctx.now())
     };
-    let needs_data = gates::stored_data::required_before_purge(facts.all_policies());
+    let needs_data =
+        gates::stored_data::required_before_purge(&facts.request, facts.all_policies());
     let window_end = status.retention.as_ref().map(|window| window.end_time);
     for site in facts.sites.values_mut() {
         site.data_is_due = stored_data::is_due(site, needs_data, window_end, ctx.now());

@@ -8,6 +8,7 @@ mod final_snapshot_tests;
 pub mod fixtures;
 mod guard_bypass_tests;
 mod ids_tests;
+mod move_tests;
 mod production_tests;
 mod properties_tests;
 mod random_tests;

@@ -11,7 +11,7 @@ use crate::kinds::{EntityPhase, RequestState};
 
 const USERS: [&str; 3] = ["ann", "bob", "eve"];
 
-fn disturb(sim: &mut Simulator, random: &mut Rng, generation: &mut u64) {
+pub(super) fn disturb(sim: &mut Simulator, random: &mut Rng, generation: &mut u64) {
     let person = USERS[random.usize(..3)];
     let target = ["a", "b", "c"][random.usize(..3)];
     match random.u64(..23) {

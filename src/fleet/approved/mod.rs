@@ -100,7 +100,9 @@ impl Lost {
         self.missing = missing;
         let is_stored = |live: &ScheduledRecord| {
             stored.iter().any(|it| {
-                it.request.key() == live.request.key() && it.held.is_some() == live.held.is_some()
+                it.request.key() == live.request.key()
+                    && it.held.is_some() == live.held.is_some()
+                    && it.has_handed_over == live.has_handed_over
             })
         };
         Ok(live.iter().filter(|it| !is_stored(it)).cloned().collect())

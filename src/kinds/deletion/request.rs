@@ -25,7 +25,7 @@ use crate::kinds::time::Time;
     selectable = ".status.state",
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new DeletionRequest"),
     validation = Rule::new("has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || self.spec.target == oldSelf.spec.target && self.spec.reason == oldSelf.spec.reason && has(self.spec.tenantMessage) == has(oldSelf.spec.tenantMessage) && (!has(self.spec.tenantMessage) || self.spec.tenantMessage == oldSelf.spec.tenantMessage) && has(self.spec.ticket) == has(oldSelf.spec.ticket) && (!has(self.spec.ticket) || self.spec.ticket == oldSelf.spec.ticket) && has(self.spec.maxEntities) == has(oldSelf.spec.maxEntities) && (!has(self.spec.maxEntities) || self.spec.maxEntities == oldSelf.spec.maxEntities) && has(self.spec.retentionSeconds) == has(oldSelf.spec.retentionSeconds) && (!has(self.spec.retentionSeconds) || self.spec.retentionSeconds == oldSelf.spec.retentionSeconds) && has(self.spec.override) == has(oldSelf.spec.override) && (!has(self.spec.override) || self.spec.override == oldSelf.spec.override) && (has(self.spec.expectedAlerts) && self.spec.expectedAlerts.size() > 0 ? has(oldSelf.spec.expectedAlerts) && self.spec.expectedAlerts == oldSelf.spec.expectedAlerts : !has(oldSelf.spec.expectedAlerts) || oldSelf.spec.expectedAlerts.size() == 0)").message("spec is immutable except for cancel and draft; only a request that the operator has refused can be corrected, so cancel this one and create a new one"),
-    validation = Rule::new("has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces)").message("action, notBeforeTime and namespaces are immutable; only a request that the operator has refused can be corrected, so cancel this one and create a new one"),
+    validation = Rule::new("has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces) && (has(self.spec.move) && self.spec.move) == (has(oldSelf.spec.move) && oldSelf.spec.move)").message("move, action, notBeforeTime and namespaces are immutable; only a request that the operator has refused can be corrected, so cancel this one and create a new one"),
     doc = "A DeletionRequest requests the deletion of Sites or Apps. Creating one starts a dry run \
          that writes a plan to the status. Nothing else happens until a quorum approves the \
          digest of that plan. Before Kubernetes 1.36, set the annotation reprieve.dev/requested-by \
@@ -96,6 +96,7 @@ use crate::kinds::time::Time;
 #[x_kube(
     validation = Rule::new("!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'").message("the actions Release and Erase require target.kind: Site"),
     validation = Rule::new("!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1").message("namespaces requires action: Release and exactly one ID"),
+    validation = Rule::new("!(has(self.move) && self.move) || (!has(self.action) || self.action == 'Delete') && self.target.kind == 'Site' && self.target.ids.size() == 1").message("move requires the deletion of exactly one Site"),
     validation = Rule::new("!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)").message("a confirmed DeletionRequest cannot become a draft; cancel it and create a new one")
 )]
 pub struct DeletionRequestSpec {
@@ -116,6 +117,15 @@ pub struct DeletionRequestSpec {
         extend("x-kubernetes-list-type" = "set")
     )]
     pub namespaces: Option<Vec<String>>,
+    /// If true, the Site moves to another cluster. Once it has stopped and has its last backup, a Restore with
+    /// `spec.move` can start there. From then on, neither a cancellation nor an alert starts it here again, unless the
+    /// annotation `reprieve.dev/not-moved` is set. Its tenant gets no notice of a deletion. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub r#move: bool,
     /// Nothing is purged, released or erased before this time, which must be within five years. The
     /// targets stay in service until one retention window before it. Example: `2027-03-31T22:00:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -239,6 +249,18 @@ impl DeletionRequest {
     /// Returns whether the request is in a final state.
     pub fn has_ended(&self) -> bool {
         self.status.as_ref().is_some_and(DeletionRequestStatus::has_ended)
+    }
+
+    /// Returns whether the Site of a move may run in another cluster, because it has stopped here and has its last backup.
+    pub fn has_handed_over(&self) -> bool {
+        let is_stopped = |it: &DeletionRequestStatus| {
+            it.retention.is_some() && it.state.is_some_and(RequestState::holds)
+        };
+        let mut annotations = self.metadata.annotations.iter().flatten();
+
+        self.spec.r#move
+            && self.status.as_ref().is_some_and(is_stopped)
+            && annotations.all(|(key, _)| key != crate::kinds::names::ANNOTATION_NOT_MOVED)
     }
 
     /// Returns whether the operator has refused the request, so that its spec can be changed.

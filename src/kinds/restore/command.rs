@@ -225,6 +225,7 @@ pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
         exclude,
         revert,
         replace,
+        r#move,
         include_purged,
         accept_data_loss,
         run_hooks,
@@ -250,6 +251,7 @@ pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
 
     let switches = [
         (" --on-conflict=skip", *on_conflict == OnConflict::Skip),
+        (" --move", *r#move),
         (" --revert", *revert),
         (" --replace", *replace),
         (" --include-purged", *include_purged),

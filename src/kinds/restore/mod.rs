@@ -20,7 +20,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::claims::{ClaimResult, VolumeRestore};
-use self::data::{RestoreData, Rollback, RollbackStatus};
+use self::data::{DataSource, RestoreData, Rollback, RollbackStatus};
 use self::dry_run::{DryRunReport, ReportOptions};
 use self::report::{
     EstimateBasis, MissingObjects, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate,
@@ -120,7 +120,7 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && !has(self.report) && (has(self.source.sites) || self.source.?backupRefs.orValue([]).size() == 1)").message("rollback requires source.sites or exactly one Backup as the source, and no include, exclude or report"))]
 #[x_kube(validation = Rule::new("!has(self.rollback) || has(self.rollback.undo) || !has(self.source.sites) || self.source.sites.ids.size() == 1 || has(self.source.sites.atTime)").message("a rollback of several Sites requires source.sites.atTime, because their newest backups may have the damage"))]
 #[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.rollback.undo) || !has(self.rollback.claims) && has(self.source.sites) && !has(self.source.sites.atTime)").message("rollback.undo requires source.sites.ids, and no atTime or rollback.claims"))]
-#[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
+#[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert) && (has(self.move) && self.move) == (has(oldSelf.move) && oldSelf.move)").message("move, dryRun and revert are immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.source.drill) && (!has(self.rollback) || has(self.source.sites))").message("dryRun cannot be used with a drill, or with the rollback to a named Backup, which shows its own plan"))]
 #[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && (has(self.source.sites) && self.source.sites.ids.size() == 1 || has(self.source.store) && self.report.type == 'Backups')").message("report requires dryRun: true and exactly one ID in source.sites, or source.store for the type Backups"))]
 #[x_kube(validation = Rule::new("!(has(self.replace) && self.replace) || !has(self.include) && !has(self.source.recycleBin) && !has(self.source.apps)").message("replace applies only to whole Sites; use revert for single objects"))]
@@ -128,6 +128,7 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun").message("source.recycleBin.timeline requires dryRun: true"))]
+#[x_kube(validation = Rule::new("!(has(self.move) && self.move) || has(self.source.sites) && !has(self.source.sites.atTime) && !has(self.include) && !has(self.report) && !has(self.rollback) && !has(self.volume) && !(has(self.replace) && self.replace) && self.?data.?from.orValue('Store') == 'Store'").message("move restores whole Sites from their last copies, so it requires source.sites, and no atTime, include, report, rollback, volume, replace or other data.from"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
     #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.atTime) == has(oldSelf.atTime) && (!has(self.atTime) || self.atTime == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || has(self.recycleBin.sinceTime) == has(oldSelf.recycleBin.sinceTime) && (!has(self.recycleBin.sinceTime) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime) && has(self.recycleBin.entries) == has(oldSelf.recycleBin.entries) && (!has(self.recycleBin.entries) || self.recycleBin.entries == oldSelf.recycleBin.entries) && has(self.recycleBin.confirm) == has(oldSelf.recycleBin.confirm) && (!has(self.recycleBin.confirm) || self.recycleBin.confirm == oldSelf.recycleBin.confirm) && (has(self.recycleBin.removeAdded) && self.recycleBin.removeAdded) == (has(oldSelf.recycleBin.removeAdded) && oldSelf.recycleBin.removeAdded) && (has(self.recycleBin.changes) && self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
@@ -181,6 +182,14 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub replace: bool,
+    /// If true, the Sites move here from the cluster whose store is the chart value `store.sourceUrl`. The Restore waits
+    /// until a DeletionRequest with `spec.move` has stopped them there. Defaults to false. Immutable.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub r#move: bool,
     /// The value of `status.report.digest` from a dry run. The Restore then makes no write
     /// that this plan lacks. A Site that now needs another one fails. An undo needs it for the tenants in
     /// `status.report.consent`. Example: `9f86d081884c7d65`.
@@ -455,6 +464,14 @@ pub struct RestoreIds {
 pub enum RestoreStore {
     /// Every Site in the backup store.
     All,
+}
+
+impl RestoreSpec {
+    /// Returns `data` with its defaults. The volumes and snapshots of a Site that moves stay with its old cluster.
+    pub fn data(&self) -> RestoreData {
+        let data = self.data.clone().unwrap_or_default();
+        RestoreData { from: data.from.or(self.r#move.then_some(DataSource::Store)), ..data }
+    }
 }
 
 impl Restore {

@@ -35,6 +35,12 @@ pub fn terms(request: &DeletionRequest) -> String {
     ];
     // The plan says what the operator will do.
     match head.action.unwrap_or_default() {
+        RequestAction::Delete if spec.r#move => {
+            lines.retain(|(label, _)| *label != "Message to tenants");
+            let action =
+                "move to another cluster; once the Site has stopped, no alert starts it here again";
+            lines.insert(0, ("Action", action.to_owned()));
+        }
         RequestAction::Delete => {}
         RequestAction::Release => {
             lines.retain(|(label, _)| *label == "Ticket" || *label == "Override");

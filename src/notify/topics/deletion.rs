@@ -75,7 +75,7 @@ enum Stage {
 }
 
 pub fn topics(facts: &Facts) -> Vec<Topic> {
-    let deletions = facts.requests.iter().filter(|request| request.spec.deletes());
+    let deletions = facts.requests.iter().filter(|it| it.spec.deletes() && !it.spec.r#move);
     deletions.flat_map(|request| request_topics(facts, request)).collect()
 }
 

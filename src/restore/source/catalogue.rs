@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
-use super::{complete, fuller, usable};
+use super::{complete, fuller, moving, usable};
 use crate::cluster::{Context, describe, lookup};
 use crate::fleet::approved;
 use crate::kinds::{
@@ -50,7 +50,10 @@ pub async fn load_choice(
     {
         return None;
     }
-    Some(choose_once(store, restore, choose(ctx, store, restore)).await)
+    Some(match moving::store_of(restore, store) {
+        Ok(store) => choose_once(store, restore, choose(ctx, store, restore)).await,
+        Err(refusal) => Err(refusal),
+    })
 }
 
 /// Returns the saved choice, or else makes and saves a new one.
@@ -99,6 +102,8 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     }
     let mut listing;
     let mut choice = if let Some(RestoreIds { ids, at_time }) = &source.sites {
+        let running =
+            if restore.spec.r#move { moving::still_running(store, ids).await? } else { vec![] };
         listing = store.listing_of_all(ids.clone()).await.map_err(stopped)?;
         let known = BTreeSet::from_iter(listing.entries.iter().map(|it| &it.site.id));
         let unknown: Vec<String> = ids.iter().filter(|id| !known.contains(id)).cloned().collect();
@@ -108,6 +113,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
             usable::keep_usable(&mut listing, &restore.spec);
         }
         let mut choice = selection::sites(ids, *at_time, &listing, &actual);
+        choice.notices.extend(moving::await_handover(restore, running, &choice)?);
         fuller::improve_choice(ctx, store, restore, &listing, &lineages, &mut choice).await?;
         choice
     } else if let Some(RestoreIds { ids, at_time }) = &source.apps {
@@ -142,6 +148,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         let mut passed =
             complete::choose(store, &restore.spec, &mut listing).await.map_err(stopped)?;
         let mut choice = selection::all(&listing, &purges.good, source.at_time);
+        moving::skip_moved(store, &mut choice).await?;
         passed.retain(|it| choice.chosen.iter().any(|chosen| chosen.site.name == it.site));
         choice.notices.splice(..0, passed);
         choice.failures.extend(selection::refused(&purges.refused));
@@ -155,7 +162,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     if restore.spec.rollback.as_ref().is_some_and(Rollback::binds_only_volumes) {
         choice.notices.clear();
     }
-    if restore.spec.rollback.is_none() {
+    if restore.spec.rollback.is_none() && !restore.spec.r#move {
         let named = Box::pin(name_lost_requests(ctx, store, &mut choice)).await;
         named.map_err(|it| SourceError::Waiting(Reason::StoreUnavailable, it.to_string()))?;
     }

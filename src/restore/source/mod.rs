@@ -4,6 +4,7 @@
 pub mod catalogue;
 mod complete;
 mod fuller;
+pub mod moving;
 pub mod selection;
 pub mod single;
 pub mod usable;

@@ -36,7 +36,7 @@ pub struct Provider<'a> {
 impl Options {
     pub fn of(restore: &Restore) -> Self {
         let (spec, source) = (&restore.spec, &restore.spec.source);
-        let data = spec.data.clone().unwrap_or_default();
+        let data = spec.data();
         let at =
             source.sites.iter().chain(&source.apps).find_map(|it| it.at_time).or(source.at_time);
         Self {

@@ -77,6 +77,7 @@ async fn put_record(store: &Store, key: &Key, record: &Record) -> Result<()> {
 async fn open_request(ctx: &Context, key: &Key, live: &Live, name: &str) -> Result<()> {
     let Some(terminating) = live.terminating else { return Ok(()) };
     let spec = DeletionRequestSpec {
+        r#move: false,
         target: Target { kind: key.kind, ids: vec![live.id.clone()] },
         reason: reason(key.kind, &key.name, terminating),
         action: None,

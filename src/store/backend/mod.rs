@@ -46,6 +46,7 @@ pub struct Store {
     /// The directory as it was when the store was opened.
     pub(in crate::store) directory: Option<Arc<Directory>>,
     pub(in crate::store) ignores_conditions: bool,
+    pub(in crate::store) source: Option<Arc<Self>>,
 }
 
 impl Store {
@@ -69,9 +70,13 @@ impl Store {
 
     /// Opens a store without writing to it, now or later. Read-only credentials are enough.
     pub async fn open_read_only(options: Options) -> Result<Self, StoreError> {
-        let store = Self { access: Arc::new(Access::read_only()), ..Self::connect(options)? };
+        let store = Self::connect_read_only(options)?;
         store.check_available().await?;
         Ok(store)
+    }
+
+    pub(in crate::store) fn connect_read_only(options: Options) -> Result<Self, StoreError> {
+        Ok(Self { access: Arc::new(Access::read_only()), ..Self::connect(options)? })
     }
 
     fn connect(options: Options) -> Result<Self, StoreError> {
@@ -97,6 +102,7 @@ impl Store {
             is_bucket: false,
             directory: None,
             ignores_conditions: false,
+            source: None,
         }
     }
 

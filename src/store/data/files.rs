@@ -2,7 +2,6 @@
 //! has no keys, and it cannot delete a file or change its content.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{BoxStream, TryStreamExt};
@@ -28,9 +27,9 @@ fn path(repository: &Repository, name: &str) -> Path {
 }
 
 impl RepositoryFiles {
-    pub fn open(url: &str, timeout: Duration) -> Result<Self, StoreError> {
-        let objects = connect::connect(&Options { timeout, ..Options::new(url) })?;
-        Ok(Self { objects, is_directory: store_url::parse(url)?.scheme() == "file" })
+    pub fn open(options: &Options) -> Result<Self, StoreError> {
+        let objects = connect::connect(options)?;
+        Ok(Self { objects, is_directory: store_url::parse(&options.url)?.scheme() == "file" })
     }
 
     #[cfg(test)]

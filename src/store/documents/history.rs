@@ -168,6 +168,9 @@ pub struct ScheduledRecord {
     /// The spec of a request that holds Sites, from which a new cluster holds them again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<DeletionRequestSpec>,
+    /// Whether its Site has stopped for a move and has its last backup, so that another cluster may start it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_handed_over: bool,
 }
 
 impl ScheduledRecord {
@@ -191,6 +194,7 @@ impl ScheduledRecord {
             && status.state.is_some_and(RequestState::holds);
         Some(Self {
             held: holds_sites.then(|| request.spec.clone()),
+            has_handed_over: request.has_handed_over(),
             not_before_time: request.spec.not_before_time,
             format: format!("reprieve.dev/scheduled-record/v{version}"),
             request: RequestRecord::of(request),

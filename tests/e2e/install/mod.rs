@@ -511,6 +511,7 @@ fn chart_uses_only_existing_flags_and_metrics() {
     for name in [
         "REPRIEVE_STORE_URL",
         "REPRIEVE_STORE_READ_ONLY",
+        "REPRIEVE_SOURCE_STORE_URL",
         "REPRIEVE_KEYS_SECRET",
         "REPRIEVE_KEYS_DIR",
         "REPRIEVE_ALLOW_UNENCRYPTED",

@@ -170,7 +170,7 @@ pub fn full(kind: &str) -> Value {
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
-        object["spec"]["replace"] = json!(true);
+        (object["spec"]["replace"], object["spec"]["move"]) = (json!(true), json!(true));
         object["spec"]["confirmPlan"] = json!("9f86d081884c7d65");
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
         object["spec"]["report"] =
@@ -185,6 +185,7 @@ pub fn full(kind: &str) -> Value {
         (object["spec"]["action"], object["spec"]["namespaces"]) =
             (json!("Release"), json!(["acme-jobs"]));
         object["spec"]["notBeforeTime"] = json!("2030-01-02T00:00:00Z");
+        object["spec"]["move"] = json!(true);
     }
     if kind == "RestoreDrill" {
         object["spec"]["sample"]["ids"] = json!(["site-1"]);
@@ -412,6 +413,27 @@ pub fn rules() -> Vec<Case> {
             &["only one"],
             search(&json!({"recipient": "age1", "pattern": "*"})),
             search(&json!({"recipient": "age1", "pattern": "*", "directory": "a"})),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["move restores"],
+            json!({"/spec/move": true, "/spec/data": null, "/spec/source": {"sites": {"ids": ["site-1"]}}}),
+            json!({"/spec/move": true, "/spec/data": null}),
+        ),
+        create(
+            "DeletionRequest",
+            ".spec",
+            &["move requires"],
+            json!({"/spec/move": true}),
+            json!({"/spec/move": true, "/spec/target/ids": ["site-1", "site-2"]}),
+        ),
+        update(
+            "DeletionRequest",
+            "",
+            &["notBeforeTime"],
+            json!({"/spec/move": false}),
+            json!({"/spec/move": true}),
         ),
         create(
             "Restore",

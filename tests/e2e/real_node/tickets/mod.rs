@@ -1,6 +1,7 @@
 //! Runs the commands of `docs/tickets.md` with the shipped roles.
 
 mod files;
+mod moves;
 
 use std::path::Path;
 use std::process::Command;
@@ -20,12 +21,15 @@ fn guide(start: &str) -> String {
 fn shell(stage: &Stage, kubeconfig: &Path, script: &str, code: i32) -> String {
     let programs = Path::new(env!("CARGO_BIN_EXE_kubectl-reprieve")).parent().unwrap();
     let kubectl = stage.sandbox.kubectl();
-    let path = [programs, kubectl.parent().unwrap()].map(|it| it.display().to_string()).join(":");
+    let helm = stage.sandbox.helm().unwrap();
+    let helm = Path::new(helm.get_program());
+    let path = [programs, kubectl.parent().unwrap(), helm.parent().unwrap()];
+    let path = path.map(|it| it.display().to_string()).join(":");
 
     let mut bash = Command::new("bash");
     bash.args(["-eo", "pipefail", "-c", script]).current_dir(stage.sandbox.dir());
     bash.env("KUBECONFIG", kubeconfig).env("PATH", format!("{path}:/usr/bin:/bin"));
-    let output = bash.output().unwrap();
+    let output = bash.env("HOME", stage.sandbox.dir()).output().unwrap();
 
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{script}\n{text}");
