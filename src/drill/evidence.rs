@@ -20,6 +20,8 @@ pub fn evidence(facts: &Facts, run: &DrillRun, now: Time) -> DrillEvidence {
         drill_uid: drill.uid().unwrap_or_default(),
         restore_uid: restore.and_then(ResourceExt::uid),
         strategy: (!sample.is_explicit()).then_some(sample.strategy),
+        requester: drill.requester_of(run),
+        is_inspection: drill.spec.keep_seconds.is_some(),
         time: now,
         run: run.clone(),
         sites: source.map(|source| sites(source, restore)).unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! The `history` command: lists the deletions, restores and legal holds that the cluster records.
+//! The `history` command: lists the deletions, restores, drills and legal holds that the cluster records.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,10 +9,10 @@ use super::Exit;
 use super::session::Session;
 use crate::cli::history::Query;
 use crate::cli::history::rows::{Records, Row};
-use crate::kinds::{Backup, DeletionRequest, Restore, Site};
+use crate::kinds::{Backup, DeletionRequest, DrillOutcome, Restore, RestoreDrill, Site};
 use crate::store::history::{RequestRecord, RestoreRecord};
 
-pub const PARTIAL: &str = "This answer is partial: it lacks lifted holds, deleted requests and Restores, and what happened in \
+pub const PARTIAL: &str = "This answer is partial: it lacks lifted holds, older drills, deleted requests and Restores, and what happened in \
     earlier clusters. For the full history, run `reprieve history --store-url URL`.";
 
 pub async fn history(session: &Session, query: &Query) -> Result<Exit> {
@@ -36,6 +36,8 @@ pub async fn records(session: &Session) -> Result<Records> {
     records.names = site_ids.iter().map(|(name, id)| (id.clone(), name.clone())).collect();
     records.holds = super::legal_hold::without_site(session).await;
     records.holds.retain(|it| !records.names.contains_key(&it.id));
+    let drills = session.list(|_: &RestoreDrill| true).await?;
+    records.rows.extend(all.iter().filter_map(|site| last_drill(site, &drills)));
     for site in all.into_iter().filter(|it| it.spec.legal_hold.is_some()) {
         let time = site.status.as_ref().and_then(|it| Some(it.legal_hold.as_ref()?.time));
         records.rows.push(Row {
@@ -86,4 +88,18 @@ pub async fn records(session: &Session) -> Result<Records> {
         records.restores.extend(RestoreRecord::of(restore, ids));
     }
     Ok(records)
+}
+
+fn last_drill(site: &Site, drills: &[RestoreDrill]) -> Option<Row> {
+    let last = site.status.as_ref()?.last_drill.as_ref()?;
+    let drill = drills.iter().find(|it| it.name_any() == last.name);
+    let is_inspection = drill.is_some_and(|it| it.spec.keep_seconds.is_some());
+    let requester = drill.and_then(|drill| {
+        drill
+            .requester_of(drill.status.as_ref()?.runs.iter().find(|it| it.start_time <= last.time)?)
+    });
+
+    let is_verified = last.outcome == DrillOutcome::Succeeded;
+    let row = Row::of_drill(&last.name, is_inspection, &site.spec.id, is_verified, last.time);
+    Some(Row { name: Some(site.name_any()), requester, ..row })
 }

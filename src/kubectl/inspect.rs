@@ -41,7 +41,7 @@ fn seconds(text: &str) -> Result<i64> {
 }
 
 pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
-    let drill: RestoreDrill = serde_json::from_value(json!({
+    let mut drill: RestoreDrill = serde_json::from_value(json!({
         "apiVersion": names::API_VERSION, "kind": "RestoreDrill",
         "metadata": { "name": args.name, "generateName": "inspect-" },
         "spec": {
@@ -49,6 +49,7 @@ pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
             "keepSeconds": args.keep, "timeoutSeconds": TIMEOUT_SECONDS,
         },
     }))?;
+    super::restore_object::name_requester(session, &mut drill).await;
     let name = session.create(&drill, "create a RestoreDrill").await?.name_any();
     say!("restoredrill/{name} created. Restoring the Site into scratch namespaces");
     let has_run =

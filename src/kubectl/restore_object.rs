@@ -10,13 +10,17 @@ use crate::kinds::{Restore, names};
 
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
     let mut restore: Restore = serde_json::from_value(restore)?;
-    // The guard cannot set this annotation before Kubernetes 1.36.
-    if !restore.spec.dry_run
-        && let Ok(user) = session.user().await
-    {
-        restore.annotations_mut().insert(names::ANNOTATION_REQUESTED_BY.to_owned(), user);
+    if !restore.spec.dry_run {
+        name_requester(session, &mut restore).await;
     }
     session.create(&restore, "create a Restore").await
+}
+
+/// The guard cannot set this annotation before Kubernetes 1.36.
+pub async fn name_requester(session: &Session, object: &mut impl kube::Resource) {
+    if let Ok(user) = session.user().await {
+        object.annotations_mut().insert(names::ANNOTATION_REQUESTED_BY.to_owned(), user);
+    }
 }
 
 /// Converts the values of `--object` to `spec.include`.

@@ -196,10 +196,11 @@ pub fn delivery_record(topic: &str, notifier: &str, to: &str) -> String {
 }
 
 const DRILLS: &str = "drills";
+pub const DRILL_RUNS: &str = "drills/runs";
 
 pub fn drill_run(drill: &str, drill_uid: &str, run: &str) -> String {
     let [drill, uid, run] = [drill, drill_uid, run].map(segment);
-    format!("{DRILLS}/runs/{drill}/{uid}/{run}.json")
+    format!("{DRILL_RUNS}/{drill}/{uid}/{run}.json")
 }
 
 pub const DRILLED: &str = "drills/backups";

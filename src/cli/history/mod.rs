@@ -1,4 +1,4 @@
-//! `reprieve history`: lists deletions, restores and legal holds from the backup store alone. The plugin
+//! `reprieve history`: lists deletions, restores, drills and legal holds from the backup store alone. The plugin
 //! prints the part that the cluster still has.
 
 pub(crate) mod rows;
@@ -55,6 +55,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
         let records = Records {
             requests: readable(store.request_records().await?, &mut refused),
             restores: readable(store.restore_records().await?, &mut refused),
+            drills: readable(store.drill_runs().await?, &mut refused),
             holds: readable(store.legal_holds().await?, &mut refused),
             purges: readable(store.purges().await?, &mut refused),
             erasures: readable(store.erasures().await?, &mut refused),

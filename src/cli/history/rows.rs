@@ -1,20 +1,21 @@
-//! Converts the records of requests, restores, legal holds and erasures to one list. Pure.
+//! Converts the records of requests, restores, drills, legal holds and erasures to one list. Pure.
 
 use std::collections::{HashMap, HashSet};
 
 use serde::Serialize;
 
 use crate::kinds::{RequestAction, Time};
-use crate::store::Purge;
 use crate::store::erasure::Erasure;
 use crate::store::history::ScheduledRecord;
 use crate::store::history::{ALL_IDS, RequestRecord, RestoreRecord, TargetRecord};
 use crate::store::legal_holds::HoldRecord;
+use crate::store::{DrillEvidence, Purge};
 
 #[derive(Default)]
 pub struct Records {
     pub requests: Vec<RequestRecord>,
     pub restores: Vec<RestoreRecord>,
+    pub drills: Vec<DrillEvidence>,
     pub holds: Vec<HoldRecord>,
     /// The ledger. It adds the purges of older versions, and of requests that were deleted unrecorded.
     pub purges: Vec<Purge>,
@@ -37,7 +38,7 @@ pub struct Row {
     pub name: Option<String>,
     pub tenant: Option<String>,
     pub outcome: String,
-    /// The DeletionRequest or Restore.
+    /// The DeletionRequest, Restore or RestoreDrill.
     pub object: Option<String>,
     pub requester: Option<String>,
     pub approvers: Vec<Approver>,
@@ -64,6 +65,18 @@ impl Row {
             time,
             ..Self::default()
         }
+    }
+
+    pub fn of_drill(
+        drill: &str,
+        is_inspection: bool,
+        id: &str,
+        is_verified: bool,
+        time: Time,
+    ) -> Self {
+        let event = if is_inspection { "Inspection" } else { "Drill" };
+        let outcome = if is_verified { "Verified" } else { "Failed" };
+        Self { object: Some(format!("drill/{drill}")), ..Self::new(event, id, outcome, Some(time)) }
     }
 }
 
@@ -93,6 +106,13 @@ impl Records {
                 requester: it.requester.clone(),
                 request_time: it.request_time,
                 ..Row::new("Restore", id, &it.outcome, it.end_time.or(it.request_time))
+            }));
+        }
+        for run in &self.drills {
+            all.extend(run.sites.iter().map(|it| Row {
+                name: Some(it.site.name.clone()),
+                requester: run.requester.clone(),
+                ..Row::of_drill(&run.drill, run.is_inspection, &it.site.id, it.verified, run.time)
             }));
         }
         all.extend(self.holds.into_iter().map(|it| {

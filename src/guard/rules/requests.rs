@@ -197,14 +197,14 @@ pub(super) fn approvals(mode: Mode) -> GuardPolicy {
     .build()
 }
 
-/// The requester is the user who created a DeletionRequest or a Restore, and cannot be changed. A Restore need not
-/// name one, so that no recovery is refused for that.
+/// The requester is the user who created a DeletionRequest, Restore or RestoreDrill, and cannot be changed. Only a
+/// DeletionRequest must name one, so that no recovery is refused for that.
 pub(super) fn requested_by() -> GuardPolicy {
     Policy {
         name: policy::REQUESTED_BY,
         matches: &[Match {
             group: names::GROUP,
-            resources: &["deletionrequests", "deletionrequests/*", "restores", "restores/*"],
+            resources: &["deletionrequests", "deletionrequests/*", "restores", "restores/*", "restoredrills", "restoredrills/*"],
             operations: &["CREATE", "UPDATE"],
         }],
         variables: &[
@@ -214,12 +214,12 @@ pub(super) fn requested_by() -> GuardPolicy {
             CANCELS,
             (
                 "isAnonymous",
-                "request.resource.resource == 'restores' && !('$ANNOTATION_REQUESTED_BY' in variables.after)",
+                "request.resource.resource != 'deletionrequests' && !('$ANNOTATION_REQUESTED_BY' in variables.after)",
             ),
         ],
         checks: &[
             Check {
-                what: "A new DeletionRequest or Restore whose `reprieve.dev/requested-by` names another user",
+                what: "A new DeletionRequest, Restore or RestoreDrill whose `reprieve.dev/requested-by` names another user",
                 who: "nobody",
                 allow: "request.operation != 'CREATE' || variables.isAnonymous
                     || variables.after[?'$ANNOTATION_REQUESTED_BY'].orValue('')
@@ -329,7 +329,7 @@ pub(super) fn set_requested_by() -> GuardPolicy {
         name: policy::SET_REQUESTED_BY,
         matches: &[Match {
             group: names::GROUP,
-            resources: &["deletionrequests", "restores"],
+            resources: &["deletionrequests", "restores", "restoredrills"],
             operations: &["CREATE", "UPDATE"],
         }],
         variables: &[

@@ -213,6 +213,13 @@ impl RestoreDrill {
         format!("of-{backup}").chars().take(253).collect()
     }
 
+    /// Returns the user who started a run, unless a schedule or an annotation did.
+    pub fn requester_of(&self, run: &DrillRun) -> Option<String> {
+        let creator =
+            self.metadata.annotations.as_ref()?.get(crate::kinds::names::ANNOTATION_REQUESTED_BY);
+        creator.filter(|_| run.trigger == DrillTrigger::Created).cloned()
+    }
+
     /// Returns the kubectl command that starts a run of the named drill.
     pub fn how_to_run(name: &str) -> String {
         format!(

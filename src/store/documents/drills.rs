@@ -26,6 +26,12 @@ pub struct DrillEvidence {
     /// How the sample was chosen. Unset if the drill named its Backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strategy: Option<DrillStrategy>,
+    /// The user who started the run by creating the drill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requester: Option<String>,
+    /// Whether the restored Sites were kept for people to read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inspection: bool,
     /// When the evidence was written, after the scratch namespaces were deleted.
     pub time: Time,
     /// The run's outcome, reason, counts and timings, and what it did not verify.
@@ -84,6 +90,10 @@ impl Store {
     ) -> Result<DrillEvidence, StoreError> {
         let DrillEvidence { drill, drill_uid, run, .. } = evidence;
         self.put_once(&layout::drill_run(drill, drill_uid, &run.name), evidence).await
+    }
+
+    pub async fn drill_runs(&self) -> Result<Documents<DrillEvidence>, StoreError> {
+        self.documents(layout::DRILL_RUNS).await
     }
 
     /// Records the latest drill of an archive, replacing the previous record.

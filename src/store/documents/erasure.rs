@@ -11,7 +11,8 @@ use super::ledger::{Purge, Restored};
 use crate::kinds::{TargetKind, Time};
 use crate::store::backend::Store;
 use crate::store::catalogue::Listing;
-use crate::store::error::StoreError;
+use crate::store::crypto::signing::Keys;
+use crate::store::error::{Damage, StoreError};
 use crate::store::layout::{self, ERASE_ORDERS, ERASURES, of_purge};
 
 pub const ORDER_FORMAT: &str = "reprieve.dev/erase-order/v1";
@@ -45,6 +46,21 @@ pub struct Erasure {
     /// The public key that signs this record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
+}
+
+impl Erasure {
+    /// Reads the result of [`Store::signed_erasure`].
+    pub fn verified(text: &[u8], keys: &Keys) -> Result<Self, Damage> {
+        #[derive(Deserialize)]
+        struct Signed {
+            document: Erasure,
+        }
+
+        let claimed = serde_json::from_slice::<Signed>(text);
+        let Purge { id, uid, .. } =
+            claimed.map_err(|error| Damage::Corrupt(error.to_string()))?.document.purge;
+        super::verified(keys, &of_purge(ERASURES, &id, &uid), text)
+    }
 }
 
 /// A snapshot of an expired backup that a cluster could not delete, as releases without a disk ledger noted it.
@@ -191,6 +207,11 @@ impl Store {
     pub async fn record_erasure(&self, erasure: &Erasure) -> Result<(), StoreError> {
         let Purge { id, uid, .. } = &erasure.purge;
         self.put_once(&of_purge(ERASURES, id, uid), erasure).await.map(drop)
+    }
+
+    /// Returns the record of an erasure with its signature, but without its encryption.
+    pub async fn signed_erasure(&self, purge: &Purge) -> Result<Option<Vec<u8>>, StoreError> {
+        self.decrypted(&of_purge(ERASURES, &purge.id, &purge.uid)).await
     }
 
     pub async fn erasures(&self) -> Result<Documents<Erasure>, StoreError> {

@@ -128,10 +128,11 @@ pub struct RestoreRecord {
 }
 
 impl RestoreRecord {
-    /// Returns `None` for drills and dry runs. `resolved` are the IDs of a source that names none.
+    /// Returns `None` for drills, dry runs and the parts of another Restore. `resolved` are the IDs of a source that names none.
     pub fn of(restore: &Restore, resolved: Vec<String>) -> Option<Self> {
         let (source, status) = (&restore.spec.source, restore.status.as_ref());
-        if source.drill.is_some() || restore.spec.dry_run {
+        let is_part = restore.owner_references().iter().any(|it| it.kind == "Restore");
+        if source.drill.is_some() || restore.spec.dry_run || is_part {
             return None;
         }
         let named = source.sites.as_ref().or(source.apps.as_ref()).map(|it| it.ids.clone());

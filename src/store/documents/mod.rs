@@ -31,6 +31,7 @@ use serde_json::{Map, Value, json};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;
+use crate::store::crypto::signing::Keys;
 use crate::store::error::{Damage, StoreError};
 
 const MAX_IN_FLIGHT: usize = 32;
@@ -102,16 +103,18 @@ impl Store {
         &self,
         location: &str,
     ) -> Result<Option<T>, StoreError> {
-        let Some(bytes) = self.get(&Path::from(location)).await? else { return Ok(None) };
+        let Some(text) = self.decrypted(location).await? else { return Ok(None) };
         let bad = |damage| StoreError::Document { location: location.to_owned(), damage };
-        match self.encryption.unseal(bytes).await {
-            Ok(text) => {
-                let parse = |store: &Self| store.document_in::<T>(location, &text);
-                self.parse_signed(location, &text, parse).await?.map(Some).map_err(bad)
-            }
-            Err(Fault::Store(error)) => Err(self.unreadable(error)),
-            Err(Fault::Damage(damage)) => Err(bad(damage)),
-        }
+        let parse = |store: &Self| store.document_in::<T>(location, &text);
+        self.parse_signed(location, &text, parse).await?.map(Some).map_err(bad)
+    }
+
+    async fn decrypted(&self, location: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        let Some(bytes) = self.get(&Path::from(location)).await? else { return Ok(None) };
+        self.encryption.unseal(bytes).await.map(Some).map_err(|fault| match fault {
+            Fault::Store(error) => self.unreadable(error),
+            Fault::Damage(damage) => StoreError::Document { location: location.to_owned(), damage },
+        })
     }
 
     /// Reads every document below this directory. An invalid document does not fail the others.
@@ -165,15 +168,21 @@ impl Store {
         location: &str,
         text: &[u8],
     ) -> Result<T, Damage> {
-        let corrupt = |error: serde_json::Error| Damage::Corrupt(error.to_string());
-        let mut sealed: Map<String, Value> = serde_json::from_slice(text).map_err(corrupt)?;
-        let mut take = |field: &str| sealed.remove(field).unwrap_or_default();
-        let signature: Option<Signature> =
-            serde_json::from_value(take("signature")).map_err(corrupt)?;
-        let document = take("document");
-        self.keys.check(&statement(location, &document), signature.as_ref())?;
-        serde_json::from_value(document).map_err(corrupt)
+        verified(&self.keys, location, text)
     }
+}
+
+/// Checks the signature of a decrypted document, which covers its location.
+fn verified<T: DeserializeOwned>(keys: &Keys, location: &str, text: &[u8]) -> Result<T, Damage> {
+    let corrupt = |error: serde_json::Error| Damage::Corrupt(error.to_string());
+    let mut sealed: Map<String, Value> = serde_json::from_slice(text).map_err(corrupt)?;
+    let mut take = |field: &str| sealed.remove(field).unwrap_or_default();
+    let signature: Option<Signature> =
+        serde_json::from_value(take("signature")).map_err(corrupt)?;
+    let document = take("document");
+
+    keys.check(&statement(location, &document), signature.as_ref())?;
+    serde_json::from_value(document).map_err(corrupt)
 }
 
 #[cfg(test)]

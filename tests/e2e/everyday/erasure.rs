@@ -13,7 +13,7 @@ use crate::support::user::{REPRIEVE, condition, expect_condition};
 
 impl Office {
     /// Runs `reprieve` on the store, without a kubeconfig. Returns whether it succeeded, and its output.
-    fn on_store(&self, args: &[&str]) -> (bool, String) {
+    pub(super) fn on_store(&self, args: &[&str]) -> (bool, String) {
         let mut command = Command::new(REPRIEVE);
         let output = command
             .args(args)
@@ -28,6 +28,41 @@ impl Office {
 
     fn verify(&self, id: &str) -> (bool, String) {
         self.on_store(&["verify-erasure", id, "--trusted-key-file", PUBLIC_KEY])
+    }
+}
+
+fn expect_a_public_key_to_suffice(office: &Office) {
+    office.follow("auditor", "docs/tickets.md", "reprieve verify-erasure");
+    let export = ["verify-erasure", "site-4711", "--trusted-key-file", PUBLIC_KEY, "-o", "signed"];
+    let (signed, file) = (office.on_store(&export).1, office.sandbox.dir().join("erasure.json"));
+    let pretty =
+        serde_json::to_string_pretty(&serde_json::from_str::<Value>(&signed).unwrap()).unwrap();
+    let utf16 = format!("\u{feff}{}", pretty.replace('\n', "\r\n"));
+    let plain = office.on_store(&[&export[..5], &["json"]].concat()).1;
+
+    for (id, content, code, expected) in [
+        (
+            "site-4711",
+            Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes)),
+            0,
+            "Verified",
+        ),
+        ("site-2", signed.clone().into(), 1, "is the record of \"site-4711\""),
+        ("site-2", signed.replace("site-4711", "site-2").into(), 1, "no valid signature"),
+        ("site-4711", signed.replace("etcd backups", "nothing").into(), 1, "no valid signature"),
+        ("site-4711", plain.into(), 1, "-o signed"),
+        ("site-4711", vec![b' '; 2 << 20], 1, "larger than 1 MiB"),
+    ] {
+        std::fs::write(&file, content).unwrap();
+        let mut verify = std::process::Command::new(REPRIEVE);
+        verify.args(["verify-erasure", id, "--trusted-key-file", PUBLIC_KEY, "--file"]).arg(&file);
+        let output = verify.env_clear().output().unwrap();
+
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            output.status.code() == Some(code) && text.contains(expected),
+            "{expected}: {text}"
+        );
     }
 }
 
@@ -130,6 +165,7 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
         live["status"]["erased"][0]["id"] == "site-4711"
     });
     office.follow("auditor", "docs/compliance.md", "reprieve verify-erasure");
+    expect_a_public_key_to_suffice(&office);
     assert!(office.verify("site-4711").1.contains("etcd backups"));
     assert!(!office.verify("site-2").0 && !office.on_store(&["verify-erasure", "site-4711"]).0);
 

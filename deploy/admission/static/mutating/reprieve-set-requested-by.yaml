@@ -25,6 +25,7 @@ spec:
       resources:
       - deletionrequests
       - restores
+      - restoredrills
       scope: "*"
   mutations:
   - jsonPatch:

@@ -27,6 +27,8 @@ spec:
       - deletionrequests/*
       - restores
       - restores/*
+      - restoredrills
+      - restoredrills/*
       scope: "*"
   validations:
   - expression: >-
@@ -72,8 +74,8 @@ spec:
       dyn(object).?spec.?cancel.orValue(null) == true
     name: cancels
   - expression: >-
-      request.resource.resource == 'restores' && !('reprieve.dev/requested-by' in
-      variables.after)
+      request.resource.resource != 'deletionrequests' &&
+      !('reprieve.dev/requested-by' in variables.after)
     name: isAnonymous
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,6 @@
 //! The sections of `docs/tickets.md` that need no node.
 
+mod history;
 mod shared;
 
 const PAGE: &str = "docs/tickets.md";
