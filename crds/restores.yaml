@@ -238,6 +238,12 @@ spec:
                   Site with its ID, which may be another tenant's. Defaults to false.
                 nullable: true
                 type: boolean
+              move:
+                description: |-
+                  If true, the Sites move here from the cluster whose store is the chart value `store.sourceUrl`. The Restore waits
+                  until a DeletionRequest with `spec.move` has stopped them there. Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               onConflict:
                 anyOf:
                 - enum:
@@ -827,6 +833,12 @@ spec:
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
             - message: "source.recycleBin.timeline requires dryRun: true"
               rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
+            - message: move is immutable; create a new Restore
+              rule: (has(self.move) && self.move) == (has(oldSelf.move) && oldSelf.move)
+            - message: >-
+                move restores whole Sites from their last copies, so it requires source.sites,
+                and no atTime, include, report, rollback, volume, replace or other data.from
+              rule: "!(has(self.move) && self.move) || has(self.source.sites) && !has(self.source.sites.atTime) && !has(self.include) && !has(self.report) && !has(self.rollback) && !has(self.volume) && !(has(self.replace) && self.replace) && self.?data.?from.orValue('Store') == 'Store'"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -1308,6 +1320,13 @@ spec:
                         site:
                           description: The name of its Site.
                           type: string
+                        siteBytes:
+                          description: |-
+                            The size of everything that the store has of its Site, in bytes. In a list of more than 50 Sites, it can be six
+                            hours old, or unset.
+                          format: int64
+                          nullable: true
+                          type: integer
                         siteId:
                           description: The ID of its Site.
                           type: string

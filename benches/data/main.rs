@@ -14,6 +14,7 @@ mod movers;
 mod rollback;
 #[path = "../../tests/e2e/support/s3/mod.rs"]
 mod s3;
+mod search;
 mod simulated;
 #[path = "../../tests/tools/mod.rs"]
 mod tools;
@@ -34,7 +35,7 @@ struct Args {
         default_value = "mixed,small,tenfold,gateway,fleet,volumes"
     )]
     parts: Vec<Part>,
-    /// Number of rounds for `mixed` and `small`. The median is reported.
+    /// Number of rounds for `mixed`, `small` and `search`. The median is reported.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Number of Sites in the fleet. Each has 100 MiB.
@@ -76,6 +77,8 @@ enum Part {
     Small,
     /// 10 GiB of mixed files, in one round. Needs 30 GiB of disk.
     Tenfold,
+    /// A search of 30 backups with 100,000 files each.
+    Search,
     /// The gateway's memory with 16 movers.
     Gateway,
     /// A fleet on the real node, compared with Velero. Needs root, which `unshare --map-root-user --map-auto` gives you.
@@ -101,6 +104,7 @@ async fn main() -> Result<()> {
                 movers::compare("100,000 small", args.rounds, |to| files::small(to, 100_000))?
             }
             Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
+            Part::Search => search::compare(args.rounds)?,
             Part::Gateway => movers::gateway_memory()?,
             Part::Fleet => fleet::compare(&args).await?,
             Part::Rollback => rollback::compare(&args).await?,

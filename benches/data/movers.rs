@@ -12,7 +12,7 @@ use crate::gateway::Gateway;
 use crate::tools::run_checked;
 
 /// Returns the seconds that a step takes, without the writes that earlier steps have left behind.
-fn timed<T>(step: impl FnOnce() -> T) -> (f64, T) {
+pub fn timed<T>(step: impl FnOnce() -> T) -> (f64, T) {
     rustix::fs::sync();
     let started = Instant::now();
     let result = step();

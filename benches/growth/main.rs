@@ -44,6 +44,9 @@ struct Args {
     /// Objects per Site, in addition to those that Kubernetes creates.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(4..=20))]
     objects: u8,
+    /// Give each Site a ClusterRole and a ClusterRoleBinding, which its backups save.
+    #[arg(long)]
+    shared: bool,
     /// Stop after measuring `kubectl reprieve status`.
     #[arg(long)]
     status_only: bool,
@@ -99,6 +102,26 @@ async fn change(client: &Client, sites: impl Iterator<Item = usize>, text: &str)
     .await
 }
 
+async fn bind_roles(client: &Client, sites: usize) -> Result<()> {
+    const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+
+    in_parallel((0..sites).map(name).map(async |name| {
+        let rules = json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}]);
+        let binding = json!({
+            "metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},
+            "subjects": [{"kind": "ServiceAccount", "namespace": name, "name": "default"}],
+        });
+        post(
+            client,
+            format!("{RBAC}/clusterroles"),
+            json!({"metadata": {"name": name}, "rules": rules}),
+        )
+        .await?;
+        post(client, format!("{RBAC}/clusterrolebindings"), binding).await
+    }))
+    .await
+}
+
 /// Makes each Site due, creates its Backup, and writes both statuses. No round that has a Backup for each Site can be faster.
 async fn only_writes(client: &Client, sites: usize) -> Result<()> {
     in_parallel((0..sites).map(name).map(async |name| {
@@ -150,6 +173,9 @@ impl Bench {
         // A daily schedule that does not fire during the run.
         let schedule = format!("0 {} * * *", (Utc::now().hour() + 12) % 24);
         create_fleet(&client, sites, self.args.objects.into(), Some(&schedule)).await?;
+        if self.args.shared {
+            bind_roles(&client, sites).await?;
+        }
         until_settled(&client, sites).await?;
         let meter = Meter::start(&sandbox, None)?;
         let mut operator = sandbox.start_operator(&LEASE).await?;

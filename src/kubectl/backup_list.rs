@@ -1,7 +1,5 @@
 //! The `backup ls` command.
 
-use std::collections::HashSet;
-
 use anyhow::Result;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
@@ -57,7 +55,7 @@ pub async fn list(session: &Session, args: &Args) -> Result<Exit> {
     Ok(Exit::Success)
 }
 
-/// A new cluster has no Backup objects, so this adds the Sites that only the store knows.
+/// Only the store knows the sizes, and the Sites of an earlier cluster.
 async fn list_all(session: &Session, only_store: bool) -> Result<Exit> {
     let mut known = vec![];
     if !only_store {
@@ -68,7 +66,7 @@ async fn list_all(session: &Session, only_store: bool) -> Result<Exit> {
     }
 
     let spec = json!({ "source": { "store": "All" }, "report": { "type": "Backups" } });
-    let mut report = match read_store(session, spec).await {
+    let report = match read_store(session, spec).await {
         Ok(report) => report,
         Err(error) if only_store || error.is::<Interrupted>() => return Err(error),
         Err(error) => {
@@ -80,8 +78,6 @@ async fn list_all(session: &Session, only_store: bool) -> Result<Exit> {
         return Ok(Exit::Success);
     }
 
-    let ids: HashSet<_> = known.iter().filter_map(site_id).collect();
-    report.backups.retain(|it| !ids.contains(it.site_id.as_str()));
     if !report.backups.is_empty() {
         show!("In the backup store:\n{}", report::newest_backups(&report.backups, &session.reader));
     } else if known.is_empty() {

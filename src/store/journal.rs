@@ -32,6 +32,7 @@ pub struct BinFile {
     pub expiry: Time,
     pub site_uid: String,
     pub content: String,
+    pub size: u64,
 }
 
 impl BinFile {
@@ -42,7 +43,7 @@ impl BinFile {
         format!("{directory}/bin/{time}.{written}.{keep_seconds}.{uid}.{content}{ARCHIVE_SUFFIX}")
     }
 
-    fn parse(location: &str) -> Option<Self> {
+    fn parse(location: &str, size: u64) -> Option<Self> {
         let name = location.strip_suffix(ARCHIVE_SUFFIX)?.rsplit('/').next()?;
         let [time, _, keep, uid, content] = name.split('.').collect::<Vec<_>>()[..] else {
             return None;
@@ -54,6 +55,7 @@ impl BinFile {
             expiry: time.plus_seconds(keep.parse().ok()?),
             site_uid: uid.to_owned(),
             content: content.to_owned(),
+            size,
         })
     }
 }
@@ -79,7 +81,7 @@ impl Store {
     pub async fn bin_files(&self, directory: &str) -> Result<Vec<BinFile>, StoreError> {
         let files = self.list(&format!("{directory}/bin")).await?;
         let mut files: Vec<_> =
-            files.iter().filter_map(|it| BinFile::parse(it.location.as_ref())).collect();
+            files.iter().filter_map(|it| BinFile::parse(it.location.as_ref(), it.size)).collect();
         files.sort_by(|a, b| a.location.cmp(&b.location));
         Ok(files)
     }

@@ -65,6 +65,7 @@ pub mod pins;
 mod sign;
 mod source;
 pub mod survey;
+pub mod usage;
 
 pub use archive::format::{Archive, Entry, Header, Identity, Manifest, RawEntry};
 pub use archive::reader::{ArchiveReader, Expected};

@@ -224,7 +224,7 @@ impl Cluster {
         let archives = SiteArchives {
             listing: Listing { entries: store.entries.clone(), refused: vec![] },
             files: store.entries.iter().map(file).collect(),
-            expired: vec![],
+            ..SiteArchives::default()
         };
         let owner =
             Owner::of(&store.entries, self.site_uid.clone().map(|uid| (uid, None)), &store.purges);

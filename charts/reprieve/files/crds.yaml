@@ -2129,6 +2129,13 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              move:
+                description: |-
+                  If true, the Site moves to another cluster. Once it has stopped and has its last backup, a Restore with
+                  `spec.move` can start there. From then on, neither a cancellation nor an alert starts it here again, unless the
+                  annotation `reprieve.dev/not-moved` is set. Its tenant gets no notice of a deletion. Defaults to false.
+                nullable: true
+                type: boolean
               namespaces:
                 description: |-
                   Releases only these namespaces, at most 15. The Site keeps its other namespaces. Requires the
@@ -2242,6 +2249,8 @@ spec:
               rule: "!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'"
             - message: "namespaces requires action: Release and exactly one ID"
               rule: "!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1"
+            - message: move requires the deletion of exactly one Site
+              rule: "!(has(self.move) && self.move) || (!has(self.action) || self.action == 'Delete') && self.target.kind == 'Site' && self.target.ids.size() == 1"
             - message: >-
                 a confirmed DeletionRequest cannot become a draft; cancel it and create a new
                 one
@@ -3880,9 +3889,9 @@ spec:
             has refused can be corrected, so cancel this one and create a new one
           rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || self.spec.target == oldSelf.spec.target && self.spec.reason == oldSelf.spec.reason && has(self.spec.tenantMessage) == has(oldSelf.spec.tenantMessage) && (!has(self.spec.tenantMessage) || self.spec.tenantMessage == oldSelf.spec.tenantMessage) && has(self.spec.ticket) == has(oldSelf.spec.ticket) && (!has(self.spec.ticket) || self.spec.ticket == oldSelf.spec.ticket) && has(self.spec.maxEntities) == has(oldSelf.spec.maxEntities) && (!has(self.spec.maxEntities) || self.spec.maxEntities == oldSelf.spec.maxEntities) && has(self.spec.retentionSeconds) == has(oldSelf.spec.retentionSeconds) && (!has(self.spec.retentionSeconds) || self.spec.retentionSeconds == oldSelf.spec.retentionSeconds) && has(self.spec.override) == has(oldSelf.spec.override) && (!has(self.spec.override) || self.spec.override == oldSelf.spec.override) && (has(self.spec.expectedAlerts) && self.spec.expectedAlerts.size() > 0 ? has(oldSelf.spec.expectedAlerts) && self.spec.expectedAlerts == oldSelf.spec.expectedAlerts : !has(oldSelf.spec.expectedAlerts) || oldSelf.spec.expectedAlerts.size() == 0)"
         - message: >-
-            action, notBeforeTime and namespaces are immutable; only a request that the
-            operator has refused can be corrected, so cancel this one and create a new one
-          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces)"
+            move, action, notBeforeTime and namespaces are immutable; only a request that
+            the operator has refused can be corrected, so cancel this one and create a new one
+          rule: "has(oldSelf.status) && has(oldSelf.status.state) && oldSelf.status.state == 'Refused' && !has(oldSelf.status.rejections) || (has(self.spec.action) ? self.spec.action : 'Delete') == (has(oldSelf.spec.action) ? oldSelf.spec.action : 'Delete') && has(self.spec.notBeforeTime) == has(oldSelf.spec.notBeforeTime) && (!has(self.spec.notBeforeTime) || self.spec.notBeforeTime == oldSelf.spec.notBeforeTime) && has(self.spec.namespaces) == has(oldSelf.spec.namespaces) && (!has(self.spec.namespaces) || self.spec.namespaces == oldSelf.spec.namespaces) && (has(self.spec.move) && self.spec.move) == (has(oldSelf.spec.move) && oldSelf.spec.move)"
     selectableFields:
     - jsonPath: .status.state
     served: true
@@ -5602,6 +5611,12 @@ spec:
                   Site with its ID, which may be another tenant's. Defaults to false.
                 nullable: true
                 type: boolean
+              move:
+                description: |-
+                  If true, the Sites move here from the cluster whose store is the chart value `store.sourceUrl`. The Restore waits
+                  until a DeletionRequest with `spec.move` has stopped them there. Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               onConflict:
                 anyOf:
                 - enum:
@@ -6191,6 +6206,12 @@ spec:
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
             - message: "source.recycleBin.timeline requires dryRun: true"
               rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
+            - message: move is immutable; create a new Restore
+              rule: (has(self.move) && self.move) == (has(oldSelf.move) && oldSelf.move)
+            - message: >-
+                move restores whole Sites from their last copies, so it requires source.sites,
+                and no atTime, include, report, rollback, volume, replace or other data.from
+              rule: "!(has(self.move) && self.move) || has(self.source.sites) && !has(self.source.sites.atTime) && !has(self.include) && !has(self.report) && !has(self.rollback) && !has(self.volume) && !(has(self.replace) && self.replace) && self.?data.?from.orValue('Store') == 'Store'"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -6672,6 +6693,13 @@ spec:
                         site:
                           description: The name of its Site.
                           type: string
+                        siteBytes:
+                          description: |-
+                            The size of everything that the store has of its Site, in bytes. In a list of more than 50 Sites, it can be six
+                            hours old, or unset.
+                          format: int64
+                          nullable: true
+                          type: integer
                         siteId:
                           description: The ID of its Site.
                           type: string

@@ -40,7 +40,7 @@ fn archives(entries: Vec<CatalogueEntry>) -> SiteArchives {
     SiteArchives {
         files: entries.iter().map(archive).collect(),
         listing: Listing { entries, refused: vec![] },
-        expired: vec![],
+        ..SiteArchives::default()
     }
 }
 

@@ -136,6 +136,7 @@ impl World {
                     expiry,
                     site_uid: site.uid,
                     content: String::new(),
+                    size: 0,
                 });
             }
             (Step::Leave { released }, Some(site), _) if !self.is_held => {

@@ -20,6 +20,7 @@ use self::observe::{Fleet, Open, Pass, expiry_error};
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::Time;
 use crate::store::expiry::time;
+use crate::store::usage::Usage;
 use crate::store::{CatalogueEntry, Store};
 
 /// The loop under whose name the failures of a sweep are recorded.
@@ -80,6 +81,7 @@ async fn sweep_where(
     let mut swept = Swept::default();
     let fleet = &observe::fleet(ctx, store).await?;
     let mut directories = fleet.directories(store).await?;
+    ctx.metrics.of::<Usage>().retain(&directories);
     directories.retain(|it| select(fleet, it));
     let marked = Pass { ctx, store, purges, fleet }.run(directories, &mut swept).await?;
     if !marked.is_empty() {
@@ -125,6 +127,7 @@ impl Pass<'_> {
     async fn due<'d>(&self, directory: &'d str, now: Time) -> Option<(&'d str, Kept)> {
         let kept = observe::kept(self.store, self.fleet, directory).await;
         let kept = kept.inspect_err(|error| self.report_failure(directory, error)).ok()?;
+        self.ctx.metrics.of::<Usage>().measure(directory, &kept.archives, &kept.bin);
         for refused in &kept.archives.listing.refused {
             self.report_failure(directory, &expiry_error(refused));
         }

@@ -14,11 +14,13 @@ use crate::notify::metrics::MessageMetrics;
 use crate::recycle_bin::retain::metrics::BinMetrics;
 use crate::restore::metrics::RestoreMetrics;
 use crate::site::protection::ProtectionMetrics;
+use crate::store::usage::Usage;
 
 /// Returns a registry with every metric at its initial value.
 pub fn all() -> Metrics {
     let metrics = Metrics::new();
     drop(metrics.of::<StoreMetrics>());
+    drop(metrics.of::<Usage>());
     drop(metrics.of::<RequestMetrics>());
     drop(metrics.of::<RestoreMetrics>());
     drop(metrics.of::<ProtectionMetrics>());

@@ -246,6 +246,10 @@ pub struct ReportedBackup {
     /// The size of its volume data and dumps in the store, in bytes.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub data_bytes: i64,
+    /// The size of everything that the store has of its Site, in bytes. In a list of more than 50 Sites, it can be six
+    /// hours old, or unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site_bytes: Option<i64>,
     /// The objects and volumes of the previous backup that this one lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,

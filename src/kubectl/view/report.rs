@@ -62,6 +62,9 @@ pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
     let head = ["NAME", "TIME", "OBJECTS", "DATA", "KEPT UNTIL", "KEPT FOR", "LOST SINCE PREVIOUS"];
     let mut text = reader.table(&head, all[..shown].iter().map(row).collect());
     text += &damage(&all[..shown]);
+    if let Some(bytes) = all.first().and_then(|it| it.site_bytes) {
+        text += &format!("This Site takes {} in the store.\n", size(bytes));
+    }
     let older = report.older_backups + (all.len() - shown) as i64;
     if let Some(last) = all[..shown].last().filter(|_| older > 0) {
         text += &format!(
@@ -83,10 +86,11 @@ pub fn newest_backups(all: &[ReportedBackup], reader: &Reader) -> String {
             it.time.to_string(),
             it.objects.to_string(),
             data_size(it),
+            it.site_bytes.map_or_else(|| "unknown".to_owned(), size),
             remarks(it),
         ]
     };
-    let head = ["SITE", "ID", "NEWEST BACKUP", "TIME", "OBJECTS", "DATA", "NOTE"];
+    let head = ["SITE", "ID", "NEWEST BACKUP", "TIME", "OBJECTS", "DATA", "STORED", "NOTE"];
     reader.table(&head, all.iter().map(row).collect()) + &damage(all)
 }
 

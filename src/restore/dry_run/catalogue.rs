@@ -11,11 +11,14 @@ use crate::restore::source::selection::{SourceError, store_error};
 use crate::store::Safety;
 use crate::store::expiry::{self, archives};
 use crate::store::marked_damage;
+use crate::store::usage::Usage;
 use crate::store::{CatalogueEntry, Listing, Store, layout};
 
 const PAGE: usize = 1000;
 /// Each of this many listed backups costs a request for its files.
 const MAX_CHECKED: usize = 100;
+/// A longer list of Sites shows the sizes from the last expiry, because each costs a read of all its entries.
+const MAX_MEASURED: usize = 50;
 
 /// Returns the backups of the Site with this ID, or else with this name, oldest first.
 pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, SourceError> {
@@ -66,6 +69,8 @@ pub async fn list(
     let directory = layout::site_directory(&id);
     let stored = store.with_files(&directory, listing).await.map_err(failed)?;
     let all = &stored.listing.entries;
+    let usage = ctx.metrics.of::<Usage>();
+    usage.measure(&directory, &stored, &store.bin_files(&directory).await.map_err(failed)?);
 
     let site = expiry::read_site(&ctx.client, all).await.map_err(waiting)?;
     let (owner, needed) =
@@ -106,6 +111,7 @@ pub async fn list(
             held: has_legal_hold || reasons[at].contains(&archives::KeptFor::Loss),
             kept_for,
             damage,
+            site_bytes: usage.of(&id),
             ..reported(entry)
         });
     }
@@ -114,7 +120,11 @@ pub async fn list(
 }
 
 /// Lists the newest backup of each Site.
-pub async fn list_sites(store: &Store, tally: &mut Tally) -> Result<(), SourceError> {
+pub async fn list_sites(
+    ctx: &Context,
+    store: &Store,
+    tally: &mut Tally,
+) -> Result<(), SourceError> {
     let failed = |error| store_error(&error);
     let Listing { mut entries, refused } = store.newest_backups().await.map_err(failed)?;
     if let Some(error) = refused.first().filter(|_| entries.is_empty()) {
@@ -124,12 +134,20 @@ pub async fn list_sites(store: &Store, tally: &mut Tally) -> Result<(), SourceEr
     tally.older_backups = entries.len().saturating_sub(PAGE) as i64;
     entries.truncate(PAGE);
 
+    let (usage, is_short) = (&ctx.metrics.of::<Usage>(), entries.len() <= MAX_MEASURED);
     let rows = stream::iter(entries).map(|entry| async move {
+        if is_short {
+            let directory = layout::site_directory(&entry.site.id);
+            let (archives, bin) =
+                tokio::try_join!(store.site_archives(&directory), store.bin_files(&directory))?;
+            usage.measure(&directory, &archives, &bin);
+        }
         let damage = match store.file_check().missing(&entry, false).await? {
             None => store.data_damage(&entry.site.id, &entry.data).await?,
             missing => missing,
         };
-        Ok(ReportedBackup { damage, loss: remark(&entry), ..reported(&entry) })
+        let site_bytes = usage.of(&entry.site.id);
+        Ok(ReportedBackup { damage, site_bytes, loss: remark(&entry), ..reported(&entry) })
     });
     tally.backups = rows.buffered(16).try_collect().await.map_err(failed)?;
     Ok(())
@@ -142,6 +160,7 @@ pub fn reported(entry: &CatalogueEntry) -> ReportedBackup {
         time: entry.time,
         objects: entry.as_backup().objects,
         data_bytes: entry.data.iter().map(|it| it.content.bytes).sum(),
+        site_bytes: None,
         loss: None,
         site_id: entry.site.id.clone(),
         damage: None,

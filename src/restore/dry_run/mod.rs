@@ -178,7 +178,7 @@ async fn report(
     let id = sites.and_then(|it| it.ids.first()).map_or("", String::as_str);
 
     let done = match (sites, options.type_) {
-        (None, _) => catalogue::list_sites(&context.store, &mut tally).await,
+        (None, _) => catalogue::list_sites(&context.cluster, &context.store, &mut tally).await,
         (Some(sites), ReportType::Backups | ReportType::Files) => {
             catalogue::list(&context.cluster, &context.store, id, sites.at_time, &mut tally).await
         }

@@ -17,6 +17,8 @@ pub struct SiteArchives {
     pub files: Vec<ArchiveFile>,
     /// The locations of the archives that are marked for deletion.
     pub expired: Vec<String>,
+    /// The size of all files in the directory itself.
+    pub bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +39,7 @@ impl ArchiveFile {
 impl SiteArchives {
     /// Whether the site has no backup files, including incomplete ones.
     pub fn is_empty(&self) -> bool {
-        let Self { listing, files, expired } = self;
+        let Self { listing, files, expired, .. } = self;
         files.is_empty()
             && expired.is_empty()
             && listing.entries.is_empty()
@@ -68,6 +70,7 @@ impl Store {
         let mut archives = SiteArchives { listing, ..SiteArchives::default() };
         for file in self.list_directory(directory).await?.objects {
             let location = file.location.to_string();
+            archives.bytes += file.size;
             if let Some(archive) = location.strip_suffix(EXPIRED) {
                 archives.expired.push(archive.to_owned());
             } else if location.ends_with(ARCHIVE_SUFFIX) {

@@ -1,5 +1,6 @@
 //! Runs the commands of `docs/tickets.md` with the shipped roles.
 
+mod cost;
 mod files;
 mod moves;
 

@@ -1,0 +1,74 @@
+//! The bytes that each Site takes in the store, from the listings that other work needs anyway.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+
+use super::catalogue::site_archives::SiteArchives;
+use super::journal::BinFile;
+use super::layout::site_directory;
+use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Labels {
+    name: String,
+    id: String,
+}
+
+metrics! {
+    pub struct Usage {
+        /// The size of a Site's archives, recycle bin and volume copies in the store, measured every six hours. It
+        /// includes purged Sites
+        stored: Family<Labels, Gauge> = "site_stored_bytes",
+    }
+    {
+        by_directory: Mutex<BTreeMap<String, (Labels, i64)>>,
+    }
+}
+
+impl ControllerMetrics for Usage {
+    fn refresh(&self) {
+        let measured = self.by_directory.lock();
+        self.stored.clear();
+        for (labels, bytes) in measured.values() {
+            self.stored.get_or_create(labels).set(*bytes);
+        }
+    }
+
+    fn clear(&self) {
+        self.by_directory.lock().clear();
+    }
+}
+
+impl Usage {
+    /// Replaces the figure of a Site's directory. One without a backup has none.
+    pub fn measure(&self, directory: &str, archives: &SiteArchives, bin: &[BinFile]) {
+        let Some(newest) = archives.listing.entries.last() else {
+            self.by_directory.lock().remove(directory);
+            return;
+        };
+
+        // The copies of a generation share one repository, which never shrinks.
+        let mut repositories = BTreeMap::new();
+        for copy in archives.listing.entries.iter().flat_map(|it| &it.data) {
+            let size = repositories.entry(&copy.generation).or_default();
+            *size = copy.repository.bytes.max(*size);
+        }
+        let bytes = archives.bytes
+            + bin.iter().map(|it| it.size).chain(repositories.into_values()).sum::<u64>();
+
+        let labels = Labels { name: newest.site.name.clone(), id: newest.site.id.clone() };
+        self.by_directory.lock().insert(directory.to_owned(), (labels, bytes.cast_signed()));
+    }
+
+    pub fn of(&self, site_id: &str) -> Option<i64> {
+        self.by_directory.lock().get(&site_directory(site_id)).map(|(_, bytes)| *bytes)
+    }
+
+    pub fn retain(&self, directories: &BTreeSet<String>) {
+        self.by_directory.lock().retain(|it, _| directories.contains(it));
+    }
+}
