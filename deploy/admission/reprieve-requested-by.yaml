@@ -51,6 +51,10 @@ spec:
       DeletionRequest
     messageExpression: "'the annotation reprieve.dev/cancelled-by can be set only to your own user name, and only together with spec.cancel. To cancel the request: kubectl reprieve cancel ' + request.name"
     reason: Forbidden
+  - expression: "!variables.hasHandedOver || !variables.cancels && variables.after.all(k, !k.startsWith('rejection.reprieve.dev/') || k in variables.before)"
+    message: the tenant of this move may run in another cluster
+    messageExpression: "'the tenant of DeletionRequest ' + oldObject.metadata.name + ' may run in another cluster, so the request must stay until its purge. To start the tenant here instead, make sure that it cannot run there, and run: kubectl reprieve cancel ' + oldObject.metadata.name + ' --not-moved'"
+    reason: Forbidden
   - expression: >-
       oldObject == null || dyn(oldObject).?status.?state.orValue('') != 'Refused' ||
       dyn(object).spec == dyn(oldObject).spec || variables.cancels ||
@@ -73,6 +77,8 @@ spec:
       oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
       dyn(object).?spec.?cancel.orValue(null) == true
     name: cancels
+  - expression: "oldObject != null && dyn(oldObject).?spec.?move.orValue(null) == true && dyn(oldObject).?status.?retention.hasValue() && dyn(oldObject).?status.?state.orValue('') in ['Held', 'Purging'] && !('reprieve.dev/not-moved' in dyn(request.operation == 'DELETE' ? oldObject : object).metadata.?annotations.orValue({}))"
+    name: hasHandedOver
   - expression: >-
       request.resource.resource != 'deletionrequests' &&
       !('reprieve.dev/requested-by' in variables.after)

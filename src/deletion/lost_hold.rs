@@ -28,7 +28,8 @@ pub(super) fn resume(
                 .as_ref()
                 .is_some_and(|it| it.last_restore.is_some() && it.deletion.is_none())
     };
-    let mut spec = lost.held.clone()?;
+    // Only a user who knows that the tenant runs nowhere else restores a Site that was handed over.
+    let mut spec = lost.held.clone().filter(|_| lost.handed_over.is_none())?;
     spec.target.ids = sites.into_iter().filter(is_restored).map(|it| it.spec.id).collect();
     spec.not_before_time = spec.not_before_time.filter(|date| *date > now);
     if spec.target.ids.is_empty() {

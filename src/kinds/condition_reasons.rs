@@ -110,7 +110,7 @@ conditions! {
         Reconciled: ReconcileFailed;
     }
     "Restore" {
-        Succeeded: Verified Progressing RequestStillOpen AwaitingHandover Restoring StoreUnavailable DiscoveryFailed
+        Succeeded: Verified Progressing RequestStillOpen AwaitingHandover HandedOver Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
@@ -119,7 +119,7 @@ conditions! {
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
             RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp VolumeRestored PlanChanged TenantDown AwaitingWave ReplicasMayDiverge SavedSeparately;
-        Reconciling: Progressing RequestStillOpen AwaitingHandover Restoring StoreUnavailable DiscoveryFailed
+        Reconciling: Progressing RequestStillOpen AwaitingHandover HandedOver Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp AwaitingWave;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome

@@ -1168,6 +1168,10 @@ spec:
       DeletionRequest
     messageExpression: "'the annotation reprieve.dev/cancelled-by can be set only to your own user name, and only together with spec.cancel. To cancel the request: kubectl reprieve cancel ' + request.name"
     reason: Forbidden
+  - expression: "!variables.hasHandedOver || !variables.cancels && variables.after.all(k, !k.startsWith('rejection.reprieve.dev/') || k in variables.before)"
+    message: the tenant of this move may run in another cluster
+    messageExpression: "'the tenant of DeletionRequest ' + oldObject.metadata.name + ' may run in another cluster, so the request must stay until its purge. To start the tenant here instead, make sure that it cannot run there, and run: kubectl reprieve cancel ' + oldObject.metadata.name + ' --not-moved'"
+    reason: Forbidden
   - expression: >-
       oldObject == null || dyn(oldObject).?status.?state.orValue('') != 'Refused' ||
       dyn(object).spec == dyn(oldObject).spec || variables.cancels ||
@@ -1190,6 +1194,8 @@ spec:
       oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
       dyn(object).?spec.?cancel.orValue(null) == true
     name: cancels
+  - expression: "oldObject != null && dyn(oldObject).?spec.?move.orValue(null) == true && dyn(oldObject).?status.?retention.hasValue() && dyn(oldObject).?status.?state.orValue('') in ['Held', 'Purging'] && !('reprieve.dev/not-moved' in dyn(request.operation == 'DELETE' ? oldObject : object).metadata.?annotations.orValue({}))"
+    name: hasHandedOver
   - expression: >-
       request.resource.resource != 'deletionrequests' &&
       !('reprieve.dev/requested-by' in variables.after)
@@ -1240,7 +1246,13 @@ spec:
     message: deleting a completed DeletionRequest needs the RBAC verb delete-tombstone
     messageExpression: "request.userInfo.username + ' cannot delete DeletionRequest ' + oldObject.metadata.name + ', because it is the record of a deletion. This needs the RBAC verb delete-tombstone on deletionrequests.reprieve.dev. Ask an administrator to run: kubectl create clusterrolebinding <name> --clusterrole=reprieve-policy-admin --user=' + request.userInfo.username"
     reason: Forbidden
+  - expression: "!variables.hasHandedOver"
+    message: the tenant of this move may run in another cluster
+    messageExpression: "'the tenant of DeletionRequest ' + oldObject.metadata.name + ' may run in another cluster, so the request must stay until its purge. To start the tenant here instead, make sure that it cannot run there, and run: kubectl reprieve cancel ' + oldObject.metadata.name + ' --not-moved'"
+    reason: Forbidden
   variables:
+  - expression: "oldObject != null && dyn(oldObject).?spec.?move.orValue(null) == true && dyn(oldObject).?status.?retention.hasValue() && dyn(oldObject).?status.?state.orValue('') in ['Held', 'Purging'] && !('reprieve.dev/not-moved' in dyn(request.operation == 'DELETE' ? oldObject : object).metadata.?annotations.orValue({}))"
+    name: hasHandedOver
   - expression: >-
       oldObject.?status.?state.orValue('') == 'Completed' ||
       (oldObject.?status.?state.orValue('') == 'Cancelled' && oldObject.?status.?progress.?purged.orValue(0) >

@@ -6184,10 +6184,11 @@ spec:
               rule: "!has(self.rollback) || has(self.rollback.undo) || !has(self.source.sites) || self.source.sites.ids.size() == 1 || has(self.source.sites.atTime)"
             - message: rollback.undo requires source.sites.ids, and no atTime or rollback.claims
               rule: "!has(self.rollback) || !has(self.rollback.undo) || !has(self.rollback.claims) && has(self.source.sites) && !has(self.source.sites.atTime)"
-            - message: dryRun and revert are immutable; create a new Restore
+            - message: move, dryRun and revert are immutable; create a new Restore
               rule: >-
                 (has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) &&
-                (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)
+                (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert) &&
+                (has(self.move) && self.move) == (has(oldSelf.move) && oldSelf.move)
             - message: >-
                 dryRun cannot be used with a drill, or with the rollback to a named Backup,
                 which shows its own plan
@@ -6206,8 +6207,6 @@ spec:
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
             - message: "source.recycleBin.timeline requires dryRun: true"
               rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
-            - message: move is immutable; create a new Restore
-              rule: (has(self.move) && self.move) == (has(oldSelf.move) && oldSelf.move)
             - message: >-
                 move restores whole Sites from their last copies, so it requires source.sites,
                 and no atTime, include, report, rollback, volume, replace or other data.from

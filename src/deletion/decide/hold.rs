@@ -6,6 +6,7 @@ use super::decision::{
     Decision, Effect, REQUEUE_BLOCKED, REQUEUE_BUSY, REQUEUE_IDLE, first_closed, hold_mark,
     set_progress_conditions, target,
 };
+use super::moving::order_last_backup;
 use super::protection::{backups, may_stop, retain_and_quarantine};
 use super::quarantine::{is_overdue, report_running};
 use crate::cluster::EventRecord;
@@ -49,6 +50,8 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
             report_running(input, &mut status, is_stopping).filter(|_| status.retention.is_none());
     }
 
+    let lacks_last_backup = order_last_backup(input, &status, &mut effects) && awaited.is_none();
+    let backed_up = backed_up && !lacks_last_backup;
     let is_busy = !effects.is_empty() || !backed_up;
     let starts = backed_up && all_held && awaited.is_none() && status.retention.is_none();
     let mut requeue = REQUEUE_IDLE;

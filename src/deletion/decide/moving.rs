@@ -2,13 +2,18 @@
 
 use kube::ResourceExt;
 
-use super::decision::{Decision, REQUEUE_IDLE};
+use super::decision::{Decision, Effect, REQUEUE_BLOCKED};
+use super::protection::{new_backup, retain_and_quarantine};
 use crate::cluster::EventRecord;
+use crate::deletion::facts::backup::backup_of;
 use crate::deletion::facts::request::Ending;
 use crate::deletion::gates::input::{GateInput, pending_entities};
 use crate::deletion::plan::NAMES_SHOWN;
 use crate::kinds::format::listed;
-use crate::kinds::{ConditionType, Conditions, DeletionRequestStatus, Plan, Reason, RequestState};
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, Reason, RequestState,
+    Time,
+};
 
 /// Refuses a move before its outage, if the hold would wait for Pods that it cannot stop.
 pub(super) fn refusal(plan: &Plan) -> Option<Ending> {
@@ -18,6 +23,32 @@ pub(super) fn refusal(plan: &Plan) -> Option<Ending> {
         listed(&entity.runs_on, NAMES_SHOWN)
     );
     Some(Ending { state: RequestState::Refused, reason: Reason::CannotMove, message })
+}
+
+/// Replaces the hold's Backups by one that starts after the last Pod has gone, because nothing written later reaches
+/// the other cluster. Returns whether that one has yet to be created.
+pub(super) fn order_last_backup(
+    input: &GateInput<'_>,
+    status: &DeletionRequestStatus,
+    effects: &mut Vec<Effect>,
+) -> bool {
+    let is_due = input.facts.request.spec.r#move && status.retention.is_none();
+    let quarantined = status.conditions.get(ConditionType::Quarantined).filter(|_| is_due);
+    let live = pending_entities(input).find_map(|(_, live)| live);
+    let (Some(quarantined), Some(live)) = (quarantined, live) else { return false };
+
+    // Times are whole seconds, so only a later second is certainly later.
+    let follows_stop = |time: Time| {
+        quarantined.status == ConditionStatus::True && time > quarantined.last_transition_time
+    };
+    let created = backup_of(live.site()).and_then(ResourceExt::creation_timestamp);
+    if created.is_some_and(|it| follows_stop(Time::from(&it))) {
+        return false;
+    }
+
+    effects.retain(|it| !matches!(it, Effect::CreateBackup { .. }));
+    effects.extend(follows_stop(input.facts.api_time).then(|| new_backup(input, live.site())));
+    true
 }
 
 /// Whether an ending would start a tenant that may run in the other cluster.
@@ -41,12 +72,13 @@ pub(super) fn stay_stopped(
 
     let before = status.conditions.get(ConditionType::Stalled);
     let is_new = before.is_none_or(|it| it.reason != Reason::HandedOver.as_str());
-    let events = Vec::from_iter(is_new.then(|| EventRecord::warning(Reason::HandedOver, &why)));
+    let mut events = Vec::from_iter(is_new.then(|| EventRecord::warning(Reason::HandedOver, &why)));
+    let effects = retain_and_quarantine(input, &status, &mut events);
 
     let (stalled, generation) =
         (Some((Reason::HandedOver, why.as_str())), request.metadata.generation);
     status.conditions.unset(ConditionType::Reconciling);
     status.conditions.set_abnormal(ConditionType::Stalled, stalled, generation, input.now);
     status.message = Some(why);
-    Decision { effects: vec![], status, events, requeue: Some(REQUEUE_IDLE) }
+    Decision { effects, status, events, requeue: Some(REQUEUE_BLOCKED) }
 }

@@ -116,13 +116,7 @@ pub(super) fn backups(input: &GateInput<'_>) -> Vec<Effect> {
             Some(_) if current.is_some() => {}
             // Back off, because the backups keep becoming outdated or unreadable.
             Some(_) if next_backup_at(input, live).is_some() => {}
-            _ => effects.push(Effect::CreateBackup {
-                name: backup_name(site, &uid),
-                site: site.site.name_any(),
-                keep_until: keep
-                    .plus_seconds(input.head.retention_seconds)
-                    .plus_seconds(KEEP_MARGIN_SECONDS),
-            }),
+            _ => effects.push(new_backup(input, site)),
         }
     }
     // Apps of the same Site share its backup.
@@ -133,6 +127,19 @@ pub(super) fn backups(input: &GateInput<'_>) -> Vec<Effect> {
         _ => true,
     });
     effects
+}
+
+pub(super) fn new_backup(
+    input: &GateInput<'_>,
+    site: &crate::deletion::facts::SiteFacts,
+) -> Effect {
+    Effect::CreateBackup {
+        name: backup_name(site, &input.facts.request_uid()),
+        site: site.site.name_any(),
+        keep_until: keep_until(input)
+            .plus_seconds(input.head.retention_seconds)
+            .plus_seconds(KEEP_MARGIN_SECONDS),
+    }
 }
 
 /// Returns the name of a Site's next Backup. The name is deterministic, so a crash creates no

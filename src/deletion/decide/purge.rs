@@ -56,6 +56,8 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
             summary::left_outside(&input.plan.entities),
             name = input.facts.request.name_any()
         );
+        let moved = "1 Site deleted after its move to another cluster".to_owned();
+        let message = if input.facts.request.spec.r#move { moved } else { message };
         let ending = Ending { state: RequestState::Completed, reason: Reason::Purged, message };
         return end(input.facts, status, ending, input.now);
     };

@@ -1,7 +1,6 @@
 //! Reports what still runs during a hold, and what a release starts again. Pure.
 
 use crate::cluster::objects::holder::Holder;
-use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::running::Running;
 use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
 use crate::deletion::plan::NAMES_SHOWN;
@@ -45,14 +44,13 @@ pub(super) fn report_running(
     }
 
     let (mut running, mut awaited) = (vec![], vec![]);
-    let mut is_known = !is_stopping;
+    let (mut is_known, is_move) = (!is_stopping, input.facts.request.spec.r#move);
     for (entity, live) in pending_entities(input) {
-        let observed = live.and_then(LiveEntity::observed_to_run);
+        let observed = live.and_then(|it| it.observed_to_run(is_move));
         is_known &= observed.is_some();
         for Running { owner, is_rolling_out } in observed.unwrap_or_default() {
             // A user can end a rollout, so that is no workload which cannot stop.
-            if is_rolling_out || input.facts.request.spec.r#move || !entity.runs_on.contains(&owner)
-            {
+            if is_rolling_out || is_move || !entity.runs_on.contains(&owner) {
                 awaited.push(owner.clone());
             }
             running.push(owner);
@@ -119,6 +117,6 @@ fn set(
         reason,
         message,
         generation,
-        input.now,
+        input.now.max(input.facts.api_time),
     );
 }

@@ -87,15 +87,16 @@ impl<'a> LiveEntity<'a> {
         names.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns what is running and not about to stop. `None` if the Pods were not read.
-    pub(crate) fn observed_to_run(self) -> Option<BTreeSet<Running>> {
+    /// Returns what is running, optionally with what is about to stop. `None` if the Pods were not read.
+    pub(crate) fn observed_to_run(self, with_stopping: bool) -> Option<BTreeSet<Running>> {
         let running = |group: &PodGroup| {
             let workload = self.scalable_owner(group);
             let is_rolling_out = workload.is_some_and(|it| {
                 it.between_revisions && !it.is_rollout_halted && !it.was_stopped()
             });
             let is_stopping = workload.is_some_and(HeldObject::is_scaled_down);
-            (!is_stopping).then(|| Running { owner: group.top_owner.clone(), is_rolling_out })
+            (with_stopping || !is_stopping)
+                .then(|| Running { owner: group.top_owner.clone(), is_rolling_out })
         };
         Some(self.pods()?.filter_map(running).collect())
     }

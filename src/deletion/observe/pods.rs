@@ -28,11 +28,16 @@ const MAX_AGE: Duration = Duration::from_secs(300);
 type Controllers = Cache<Option<OwnerReference>>;
 
 /// Adds its running Pods to each Site. Stopping them is best effort, so a failed read blocks nothing.
-pub(super) async fn read(ctx: &Context, cache: &Controllers, sites: &mut Sites) {
+pub(super) async fn read(
+    ctx: &Context,
+    cache: &Controllers,
+    sites: &mut Sites,
+    with_terminating: bool,
+) {
     let sites_by_namespace = owners(sites);
     let namespaces = sites_by_namespace.keys().cloned().collect();
     let kind = api_kind("v1", "Pod", "pods", true);
-    let parse = |pod: Value| Some((first_owner(&pod)?, uses(&pod)));
+    let parse = |pod: Value| Some((first_owner(&pod, with_terminating)?, uses(&pod)));
     let pods = match in_namespaces(&ctx.client, &kind, &namespaces, parse).await {
         Ok(pods) => pods,
         Err(error) => return tracing::warn!(%error, "cannot list the Pods that a hold affects"),
@@ -58,11 +63,11 @@ pub(super) async fn read(ctx: &Context, cache: &Controllers, sites: &mut Sites) 
 }
 
 /// Returns the namespace and the controller of a running Pod, or the Pod itself if it has no controller.
-fn first_owner(pod: &Value) -> Option<(String, OwnerReference)> {
+fn first_owner(pod: &Value, with_terminating: bool) -> Option<(String, OwnerReference)> {
     let metadata = &pod["metadata"];
     let has_ended = matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
     let is_hook = !metadata["labels"][names::LABEL_HOOK].is_null();
-    if has_ended || is_hook || !metadata["deletionTimestamp"].is_null() {
+    if has_ended || is_hook || !with_terminating && !metadata["deletionTimestamp"].is_null() {
         return None;
     }
     let itself = json!({ "apiVersion": "v1", "kind": "Pod", "name": metadata["name"], "uid": metadata["uid"] });

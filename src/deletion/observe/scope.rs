@@ -56,7 +56,7 @@ pub(super) async fn observe_planned(
     sites::read_backups(ctx, &mut sites, request).await?;
     workloads::read(ctx, &mut sites).await?;
     if request.status.as_ref().is_some_and(|status| status.state == Some(RequestState::Held)) {
-        pods::read(ctx, &memory.controllers, &mut sites).await;
+        pods::read(ctx, &memory.controllers, &mut sites, request.spec.r#move).await;
     }
     read_shutdowns(ctx, &mut sites).await?;
     finalizers::read_where_stuck(ctx, &memory.finalizers, &mut sites).await;
@@ -145,7 +145,7 @@ pub(super) async fn observe_scope(
         }
         referrers::read(ctx, &memory.references, max_age, &mut sites).await?;
         workloads::read(ctx, &mut sites).await?;
-        pods::read(ctx, &memory.controllers, &mut sites).await;
+        pods::read(ctx, &memory.controllers, &mut sites, false).await;
         finalizers::read(ctx, &memory.finalizers, max_age, &mut sites).await;
         if *kind == TargetKind::Site {
             sites::count(ctx, &memory.counted, max_age, &mut sites).await;

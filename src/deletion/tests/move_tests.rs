@@ -1,11 +1,13 @@
 //! Random walks that check that a Site stays stopped once another cluster may have started it.
 
 use fastrand::Rng;
+use kube::ResourceExt as _;
 
 use super::fixtures::annotate;
 use super::random_tests::disturb;
 use super::simulator::{Crash, Simulator};
-use crate::kinds::{RequestState, names};
+use crate::deletion::facts::backup::backup_of;
+use crate::kinds::{ConditionType, Conditions as _, RequestState, Time, names};
 
 fn handed_over() -> Simulator {
     let mut sim = Simulator::new(&["a"]);
@@ -58,4 +60,23 @@ fn a_cancellation_starts_the_tenant_only_with_the_annotation() {
     annotate(&mut sim.facts, names::ANNOTATION_NOT_MOVED, "true");
     assert_eq!(sim.run(100), RequestState::Cancelled);
     assert!(sim.is_untouched("a"));
+}
+
+#[test]
+fn the_handover_has_a_backup_from_after_the_stop() {
+    let sim = handed_over();
+    let status = sim.facts.request.status.as_ref().unwrap();
+    let stopped = status.conditions.get(ConditionType::Quarantined).unwrap().last_transition_time;
+
+    let last = backup_of(&sim.facts.sites["a"]).unwrap();
+    assert!(last.is_verified() && Time::from(&last.creation_timestamp().unwrap()) > stopped);
+}
+
+#[test]
+fn a_stalled_handover_stops_a_workload_again() {
+    let mut sim = handed_over();
+    sim.cancel();
+    sim.scale("a", 3);
+    sim.run(10);
+    assert_eq!(sim.facts.sites["a"].held[0].value["spec"]["replicas"], 0);
 }

@@ -102,7 +102,7 @@ impl Lost {
             stored.iter().any(|it| {
                 it.request.key() == live.request.key()
                     && it.held.is_some() == live.held.is_some()
-                    && it.has_handed_over == live.has_handed_over
+                    && it.handed_over == live.handed_over
             })
         };
         Ok(live.iter().filter(|it| !is_stored(it)).cloned().collect())

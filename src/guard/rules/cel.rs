@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 52] {
+fn constants() -> [(&'static str, String); 53] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -38,6 +38,7 @@ fn constants() -> [(&'static str, String); 52] {
         text("$ANNOTATION_PURGE", names::ANNOTATION_PURGE),
         text("$ANNOTATION_RECORD", names::ANNOTATION_RECORD),
         text("$ANNOTATION_RESTORE", names::ANNOTATION_RESTORE),
+        text("$ANNOTATION_NOT_MOVED", names::ANNOTATION_NOT_MOVED),
         text("$ANNOTATION_REQUESTED_BY", names::ANNOTATION_REQUESTED_BY),
         text("$ANNOTATION_CANCELLED_BY", names::ANNOTATION_CANCELLED_BY),
         text("$ANNOTATION_LIFT_HOLD", names::ANNOTATION_LIFT_HOLD),

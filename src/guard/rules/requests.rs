@@ -17,6 +17,28 @@ const ANNOTATION_WRITES: [Match; 1] = [Match {
 const WAS_DRAFT: (&str, &str) =
     ("wasDraft", "oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true");
 
+/// Whether the Site of a move may run in another cluster.
+const HAS_HANDED_OVER: (&str, &str) = (
+    "hasHandedOver",
+    "oldObject != null && dyn(oldObject).?spec.?move.orValue(null) == true
+        && dyn(oldObject).?status.?retention.hasValue()
+        && dyn(oldObject).?status.?state.orValue('') in ['Held', 'Purging']
+        && !('$ANNOTATION_NOT_MOVED' in dyn(request.operation == 'DELETE' ? oldObject : object).metadata.?annotations.orValue({}))",
+);
+
+/// An ending cannot be withdrawn, and would leave the Site stopped without a purge.
+const fn not_after_handover(what: &'static str, allow: &'static str) -> Check {
+    Check {
+        what,
+        who: "anyone who sets the annotation `reprieve.dev/not-moved`",
+        allow,
+        message: "the tenant of this move may run in another cluster",
+        explain: "'the tenant of DeletionRequest ' + oldObject.metadata.name + ' may run in another cluster, \
+             so the request must stay until its purge. To start the tenant here instead, make sure that it \
+             cannot run there, and run: kubectl reprieve cancel ' + oldObject.metadata.name + ' --not-moved'",
+    }
+}
+
 /// Whether this write sets `spec.cancel`.
 const CANCELS: (&str, &str) = (
     "cancels",
@@ -212,6 +234,7 @@ pub(super) fn requested_by() -> GuardPolicy {
             ANNOTATIONS_AFTER,
             WAS_DRAFT,
             CANCELS,
+            HAS_HANDED_OVER,
             (
                 "isAnonymous",
                 "request.resource.resource != 'deletionrequests' && !('$ANNOTATION_REQUESTED_BY' in variables.after)",
@@ -257,6 +280,13 @@ pub(super) fn requested_by() -> GuardPolicy {
                      and only together with spec.cancel. To cancel the request: kubectl reprieve \
                      cancel ' + request.name",
             },
+            const {
+                not_after_handover(
+                    "Cancelling or rejecting a move whose Site has stopped",
+                    "!variables.hasHandedOver || !variables.cancels
+                        && variables.after.all(k, !k.startsWith('$REJECTION_PREFIX') || k in variables.before)",
+                )
+            },
             Check {
                 what: "Correcting the spec of a refused DeletionRequest",
                 who: "the requester",
@@ -296,7 +326,7 @@ pub(super) fn tombstones() -> GuardPolicy {
             resources: &["deletionrequests"],
             operations: &["DELETE"],
         }],
-        variables: &[(
+        variables: &[HAS_HANDED_OVER, (
             "isTombstone",
             "oldObject.?status.?state.orValue('') == 'Completed'
                 || (oldObject.?status.?state.orValue('') == 'Cancelled'
@@ -314,7 +344,7 @@ pub(super) fn tombstones() -> GuardPolicy {
                  RBAC verb $VERB_DELETE_TOMBSTONE on deletionrequests.$GROUP. Ask an administrator \
                  to run: kubectl create clusterrolebinding <name> \
                  --clusterrole=reprieve-policy-admin --user=' + request.userInfo.username",
-        }],
+        }, const { not_after_handover("DELETE of a move whose Site has stopped", "!variables.hasHandedOver") }],
     }
     .build()
 }

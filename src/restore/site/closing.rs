@@ -66,7 +66,7 @@ impl RestoreContext {
         let is_drill = matches!(job.scope, JobScope::Drill { .. });
         if is_drill
             || self.rules.sites == Sites::Lost && !plan.is_second_try
-            || self.store.check_writable().is_err()
+            || self.store.check_writable().is_err() && !self.spec.r#move
         {
             return Ok(());
         }
@@ -78,8 +78,9 @@ impl RestoreContext {
         let default = default.await.map_err(|error| Interrupted::unreadable(job, &error))?;
         let newest = match (is_running, &default) {
             (true, _) => Newest::Running,
-            (false, Some(entry)) => Newest::Stored(entry),
-            (false, None) => Newest::None,
+            // The backups of a Site that moves here are in another cluster's store.
+            (false, Some(entry)) if !self.spec.r#move => Newest::Stored(entry),
+            (false, _) => Newest::None,
         };
         let Some(closing) = self.closing(job, plan, repair, newest) else { return Ok(()) };
 

@@ -117,7 +117,9 @@ impl RestoreContext {
         job: &Job,
         crossing: Option<Crossing>,
     ) -> Result<(), Interrupted> {
-        let Some(Crossing { time, change }) = crossing.filter(|_| !self.is_dry_run) else {
+        let Some(Crossing { time, change }) =
+            crossing.filter(|_| !self.is_dry_run && !self.spec.r#move)
+        else {
             return Ok(());
         };
 

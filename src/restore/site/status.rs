@@ -210,7 +210,7 @@ impl RestoreContext {
     ///
     /// Returns the Site's history, if its ID has had several.
     async fn record_in_ledger(&self, job: &Job) -> Option<SiteHistory> {
-        if !self.marks(job) || !self.rules.has_backup() {
+        if !self.marks(job) || !self.rules.has_backup() || self.spec.r#move {
             return None;
         }
         let lineage = self.store.lineage(&job.site.id, None).await.ok();
@@ -310,6 +310,7 @@ impl RestoreContext {
             }
             // A recreated Site has no other record of its last backup.
             if live.status.as_ref().is_none_or(|status| status.last_backup.is_none())
+                && !self.spec.r#move
                 && let Some(time) = index.and_then(|index| index.time)
             {
                 let (name, objects) = (&job.backup.name, job.backup.objects);

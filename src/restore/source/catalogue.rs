@@ -51,7 +51,7 @@ pub async fn load_choice(
         return None;
     }
     Some(match moving::store_of(restore, store) {
-        Ok(store) => choose_once(store, restore, choose(ctx, store, restore)).await,
+        Ok(source) => choose_once(store, restore, choose(ctx, source, restore)).await,
         Err(refusal) => Err(refusal),
     })
 }
@@ -102,8 +102,8 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     }
     let mut listing;
     let mut choice = if let Some(RestoreIds { ids, at_time }) = &source.sites {
-        let running =
-            if restore.spec.r#move { moving::still_running(store, ids).await? } else { vec![] };
+        let handed_over =
+            if restore.spec.r#move { moving::stopped(store, ids).await? } else { vec![] };
         listing = store.listing_of_all(ids.clone()).await.map_err(stopped)?;
         let known = BTreeSet::from_iter(listing.entries.iter().map(|it| &it.site.id));
         let unknown: Vec<String> = ids.iter().filter(|id| !known.contains(id)).cloned().collect();
@@ -113,7 +113,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
             usable::keep_usable(&mut listing, &restore.spec);
         }
         let mut choice = selection::sites(ids, *at_time, &listing, &actual);
-        choice.notices.extend(moving::await_handover(restore, running, &choice)?);
+        choice.notices.extend(moving::await_handover(restore, &handed_over, &choice)?);
         fuller::improve_choice(ctx, store, restore, &listing, &lineages, &mut choice).await?;
         choice
     } else if let Some(RestoreIds { ids, at_time }) = &source.apps {

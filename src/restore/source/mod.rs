@@ -138,6 +138,13 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
         let message = format!("waiting for DeletionRequest {name} to end");
         return Err(SourceError::Waiting(Reason::RequestStillOpen, message));
     }
+    if request.spec.r#move && !facts.restore.spec.include_purged {
+        let message = format!(
+            "DeletionRequest {name} was a move, so its tenant may run in another cluster. If it does not, set \
+             includePurged: true (--include-purged)"
+        );
+        return Err(SourceError::Refused(Reason::HandedOver, message));
+    }
     match &facts.choice {
         Some(choice) => scope_of_choice(choice),
         None if request.status.iter().any(|it| it.is_from_elsewhere()) => {

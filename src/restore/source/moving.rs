@@ -21,7 +21,7 @@ pub fn store_of<'a>(restore: &Restore, own: &'a Store) -> Result<&'a Store, Sour
 
 async fn handovers(store: &Store) -> Result<Vec<ScheduledRecord>, SourceError> {
     let mut open = store.scheduled_records().await.map_err(|error| store_error(&error))?;
-    open.good.retain(|it| it.has_handed_over);
+    open.good.retain(|it| it.handed_over.is_some());
     // Wrong keys must not look like a tenant that still runs.
     match open.refused.first() {
         Some(error) if open.good.is_empty() => Err(store_error(error)),
@@ -29,28 +29,29 @@ async fn handovers(store: &Store) -> Result<Vec<ScheduledRecord>, SourceError> {
     }
 }
 
-/// Returns the IDs whose tenant may still run in the cluster that owns the store. Call it before the backups are
+/// Returns the UIDs of the Sites that no longer run in the cluster that owns the store. Call it before the backups are
 /// listed, so that the last one is among them.
-pub async fn still_running(source: &Store, ids: &[String]) -> Result<Vec<String>, SourceError> {
-    let handovers = handovers(source).await?;
+pub async fn stopped(source: &Store, ids: &[String]) -> Result<Vec<String>, SourceError> {
+    let mut uids =
+        Vec::from_iter(handovers(source).await?.into_iter().filter_map(|it| it.handed_over));
 
-    let mut running = vec![];
-    for id in ids.iter().filter(|id| !handovers.iter().any(|it| it.sites.contains_key(*id))) {
+    for id in ids {
         let purged = source.purged_site(id).await.map_err(|error| store_error(&error))?;
-        if purged.is_none_or(|it| it.doubt.is_some() || it.purge.details.released) {
-            running.push(id.clone());
-        }
+        let purged = purged.filter(|it| it.doubt.is_none() && !it.purge.details.released);
+        uids.extend(purged.map(|it| it.purge.uid));
     }
-    Ok(running)
+    Ok(uids)
 }
 
-/// Waits for the chosen Sites that still run. A dry run only says so.
+/// Waits for the chosen Sites of a move that still run. A dry run only says so.
 pub fn await_handover(
     restore: &Restore,
-    mut running: Vec<String>,
+    stopped: &[String],
     choice: &Choice,
 ) -> Result<Option<RestoreFailure>, SourceError> {
-    running.retain(|id| choice.chosen.iter().any(|it| it.site.id == *id));
+    let running =
+        choice.chosen.iter().filter(|it| restore.spec.r#move && !stopped.contains(&it.site.uid));
+    let running = Vec::from_iter(running.map(|it| it.site.id.clone()));
     let Some(first) = running.first() else { return Ok(None) };
 
     let why = format!(
@@ -72,8 +73,8 @@ pub async fn skip_moved(store: &Store, choice: &mut Choice) -> Result<(), Source
         handovers => handovers?,
     };
 
-    for ScheduledRecord { request, sites, .. } in handovers {
-        for moved in choice.chosen.extract_if(.., |it| sites.contains_key(&it.site.id)) {
+    for ScheduledRecord { request, handed_over, .. } in handovers {
+        for moved in choice.chosen.extract_if(.., |it| handed_over.as_ref() == Some(&it.site.uid)) {
             let why = format!(
                 "skipped, because DeletionRequest {} has handed it over to another cluster. If it does not run \
                  there, restore it by its ID",

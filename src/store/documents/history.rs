@@ -169,9 +169,9 @@ pub struct ScheduledRecord {
     /// The spec of a request that holds Sites, from which a new cluster holds them again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<DeletionRequestSpec>,
-    /// Whether its Site has stopped for a move and has its last backup, so that another cluster may start it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_handed_over: bool,
+    /// The UID of the Site that has stopped for a move and has its last backup, so that another cluster may start it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handed_over: Option<String>,
 }
 
 impl ScheduledRecord {
@@ -193,9 +193,10 @@ impl ScheduledRecord {
         let holds_sites = request.spec.deletes()
             && request.spec.target.kind == TargetKind::Site
             && status.state.is_some_and(RequestState::holds);
+        let moved = status.plan.as_ref()?.entities.first();
         Some(Self {
             held: holds_sites.then(|| request.spec.clone()),
-            has_handed_over: request.has_handed_over(),
+            handed_over: moved.filter(|_| request.has_handed_over()).map(|it| it.uid.clone()),
             not_before_time: request.spec.not_before_time,
             format: format!("reprieve.dev/scheduled-record/v{version}"),
             request: RequestRecord::of(request),

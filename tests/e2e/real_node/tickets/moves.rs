@@ -82,6 +82,7 @@ async fn a_tenant_moves_with_its_files_and_runs_only_once() {
         assert!(!(runs(&new) && runs(&old)), "the tenant runs twice");
         it["status"]["completionTime"].is_string()
     });
+    let copied = paths_below(&old.bucket().join("data"));
     assert!(condition(&restore, "Succeeded").starts_with("True"), "{restore}");
     new.admin
         .wait_until("deployment files -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
@@ -90,17 +91,22 @@ async fn a_tenant_moves_with_its_files_and_runs_only_once() {
     assert_eq!(in_files(&new, "acme", "cat /files/text"), "last");
     assert_eq!(new.admin.get("widget one -n acme")["spec"], widget["spec"]);
     new.admin.kubectl("auth can-i get nodes --as=system:serviceaccount:acme:agent").expect_ok();
-    let source = || paths_below(&old.bucket().join("data"));
-    let before = source();
-    new.back_up("acme", "acme-2");
-    assert_eq!(source(), before, "the new cluster copies into its own store");
+    new.admin
+        .wait_until("site acme", "its own backup", |it| it["status"]["lastBackup"].is_object());
+    assert_eq!(
+        paths_below(&old.bucket().join("data")),
+        copied,
+        "the new cluster copies into its own store"
+    );
     assert!(storage.path().join("s3/backups/target/data/site-acme").exists());
 
     old.restorer.expect_line("cancel acme-leaves", 1, &["--not-moved"]);
-    old.patch("dreq/acme-leaves", r#"{"spec":{"cancel":true}}"#);
-    old.admin.wait_until("dreq acme-leaves", "a stall", |it| {
-        condition(it, "Stalled").contains("HandedOver")
-    });
+    for command in [
+        r#"patch dreq acme-leaves --type=merge -p {"spec":{"cancel":true}}"#,
+        "delete dreq acme-leaves",
+    ] {
+        old.admin.kubectl(command).expect_error(&["--not-moved"]);
+    }
     assert!(!runs(&old));
 
     new.admin.kubectl("scale deployment files -n acme --replicas=0").expect_ok();
