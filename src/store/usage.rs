@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::catalogue::site_archives::SiteArchives;
 use super::journal::BinFile;
 use super::layout::site_directory;
+use super::{Store, StoreError};
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -62,6 +63,17 @@ impl Usage {
 
         let labels = Labels { name: newest.site.name.clone(), id: newest.site.id.clone() };
         self.by_directory.lock().insert(directory.to_owned(), (labels, bytes.cast_signed()));
+    }
+
+    /// Like [`Self::measure`], for a caller that has not listed the bin.
+    pub async fn read(
+        &self,
+        store: &Store,
+        directory: &str,
+        archives: &SiteArchives,
+    ) -> Result<(), StoreError> {
+        self.measure(directory, archives, &store.bin_files(directory).await?);
+        Ok(())
     }
 
     pub fn of(&self, site_id: &str) -> Option<i64> {

@@ -66,7 +66,7 @@ pub fn site_with(name: &str, extra: Value) -> SiteFacts {
 
 /// Sets the reclaim policy of the volume of a Site's first PVC.
 pub fn reclaim(live: &mut SiteFacts, policy: &str) {
-    if let Disk::Volume(volume) = &mut live.claims[0].disk {
+    if let Some(Disk::Volume(volume)) = live.claims.first_mut().map(|it| &mut it.disk) {
         volume.value["spec"]["persistentVolumeReclaimPolicy"] = json!(policy);
         volume.precondition.resource_version =
             format!("{policy}-{}", volume.precondition.resource_version);

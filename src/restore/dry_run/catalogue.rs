@@ -70,7 +70,7 @@ pub async fn list(
     let stored = store.with_files(&directory, listing).await.map_err(failed)?;
     let all = &stored.listing.entries;
     let usage = ctx.metrics.of::<Usage>();
-    usage.measure(&directory, &stored, &store.bin_files(&directory).await.map_err(failed)?);
+    usage.read(store, &directory, &stored).await.map_err(failed)?;
 
     let site = expiry::read_site(&ctx.client, all).await.map_err(waiting)?;
     let (owner, needed) =
@@ -138,9 +138,7 @@ pub async fn list_sites(
     let rows = stream::iter(entries).map(|entry| async move {
         if is_short {
             let directory = layout::site_directory(&entry.site.id);
-            let (archives, bin) =
-                tokio::try_join!(store.site_archives(&directory), store.bin_files(&directory))?;
-            usage.measure(&directory, &archives, &bin);
+            usage.read(store, &directory, &store.site_archives(&directory).await?).await?;
         }
         let damage = match store.file_check().missing(&entry, false).await? {
             None => store.data_damage(&entry.site.id, &entry.data).await?,
