@@ -26,31 +26,24 @@ metrics! {
         stored: Family<Labels, Gauge> = "site_stored_bytes",
     }
     {
-        by_directory: Mutex<BTreeMap<String, (Labels, i64)>>,
+        by_directory: Mutex<BTreeMap<String, Labels>>,
     }
 }
 
 impl ControllerMetrics for Usage {
-    fn refresh(&self) {
-        let measured = self.by_directory.lock();
-        self.stored.clear();
-        for (labels, bytes) in measured.values() {
-            self.stored.get_or_create(labels).set(*bytes);
-        }
-    }
-
     fn clear(&self) {
-        self.by_directory.lock().clear();
+        self.retain(&BTreeSet::new());
     }
 }
 
 impl Usage {
     /// Replaces the figure of a Site's directory. One without a backup has none.
     pub fn measure(&self, directory: &str, archives: &SiteArchives, bin: &[BinFile]) {
-        let Some(newest) = archives.listing.entries.last() else {
-            self.by_directory.lock().remove(directory);
-            return;
-        };
+        let mut known = self.by_directory.lock();
+        if let Some(labels) = known.remove(directory) {
+            self.stored.remove(&labels);
+        }
+        let Some(newest) = archives.listing.entries.last() else { return };
 
         // The copies of a generation share one repository, which never shrinks.
         let mut repositories = BTreeMap::new();
@@ -62,7 +55,8 @@ impl Usage {
             + bin.iter().map(|it| it.size).chain(repositories.into_values()).sum::<u64>();
 
         let labels = Labels { name: newest.site.name.clone(), id: newest.site.id.clone() };
-        self.by_directory.lock().insert(directory.to_owned(), (labels, bytes.cast_signed()));
+        self.stored.get_or_create(&labels).set(bytes.cast_signed());
+        known.insert(directory.to_owned(), labels);
     }
 
     /// Like [`Self::measure`], for a caller that has not listed the bin.
@@ -77,10 +71,15 @@ impl Usage {
     }
 
     pub fn of(&self, site_id: &str) -> Option<i64> {
-        self.by_directory.lock().get(&site_directory(site_id)).map(|(_, bytes)| *bytes)
+        let known = self.by_directory.lock();
+        Some(self.stored.get(known.get(&site_directory(site_id))?)?.get())
     }
 
     pub fn retain(&self, directories: &BTreeSet<String>) {
-        self.by_directory.lock().retain(|it, _| directories.contains(it));
+        for (_, labels) in
+            self.by_directory.lock().extract_if(.., |it, _| !directories.contains(it))
+        {
+            self.stored.remove(&labels);
+        }
     }
 }
