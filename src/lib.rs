@@ -21,7 +21,7 @@
 //! 9. `recycle_bin`, `breaker` and `adoption`, then `journal` and `legal_hold`: the protections.
 //! 10. `site`, `deletion`, `backup`, `restore`, `drill` and `check`: the controllers, which do not import
 //!     each other. Most have the phases `observe` (reads), `decide` (pure) and `act` (writes).
-//! 11. `notify`: notifications and tenant status pages.
+//! 11. `diagnosis`: the timeline and the verdicts on tenants. `notify`: notifications and tenant status pages.
 //! 12. `cli`: the operator's commands. `cli/run/tasks.rs` starts every controller and loop.
 //! 13. `kubectl`: the plugin `kubectl reprieve`.
 //! 14. `sandbox`: the local test cluster and the demo.
@@ -43,6 +43,8 @@ pub mod cluster;
 pub mod data;
 #[doc(hidden)]
 pub mod deletion;
+#[doc(hidden)]
+pub mod diagnosis;
 #[doc(hidden)]
 pub mod drill;
 pub(crate) mod fleet;

@@ -5,7 +5,6 @@
 //! [`rollback`], which replaces PVCs and keeps their volumes, and the overwrites and removals
 //! in the [`plan`] of a Site.
 
-mod accident;
 mod action;
 mod archive;
 mod backups;
@@ -18,10 +17,9 @@ mod ending;
 mod estimate;
 #[cfg(test)]
 mod fixtures;
-mod gate;
-pub mod health;
+pub(crate) mod gate;
 mod history;
-mod job;
+pub(crate) mod job;
 mod mass_rollback;
 mod members;
 mod memory_budget;
@@ -33,7 +31,7 @@ mod observe;
 mod orphans;
 mod plan;
 mod registry;
-mod removal;
+pub(crate) mod removal;
 mod rollback;
 mod run;
 mod scheduler;
@@ -43,7 +41,6 @@ pub(crate) mod source;
 mod tenants;
 #[cfg(test)]
 mod tests;
-mod timeline;
 pub(crate) mod undo;
 mod verdict;
 /// Public for the seeded test in `tests/volumes`.
@@ -61,7 +58,7 @@ use tokio::sync::watch;
 use self::volume::facts::Options;
 use self::waves::turns::Turns;
 use crate::cluster::objects::disks::index::VolumeIndex;
-use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
+use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
 use crate::data::{self, Movers};
 use crate::kinds::{ConditionType, Conditions, MissingObjects, Reason, Restore, RestoreSpec, Time};
 use crate::snapshots::{cleanup, objects::Owner};
@@ -72,6 +69,7 @@ use decide::{Decision, Step};
 use job::{SitePhase, SiteReport};
 use missing::Moment;
 use objects::snapshot_contents::Contents;
+pub use registry::Timeline;
 use registry::{CANCELLED, Reconciler, RunState, RunStates};
 use scheduler::cancellation::Cancellation;
 use scheduler::forecast::{self, Forecast};
@@ -96,12 +94,16 @@ const MAX_STATUS_PAUSE: Duration = Duration::from_secs(10);
 /// of sites.
 const SITES_PER_PAUSE_SECOND: usize = 250;
 
-pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutdown) {
+pub async fn run(
+    ctx: Context,
+    store: Store,
+    movers: Option<Movers>,
+    timeline: Timeline,
+    down: Shutdown,
+) {
     let restores: Api<DeserializeGuard<Restore>> = Api::all(ctx.client.clone());
     let controller = controller(restores);
     let seen = controller.store();
-    let accident =
-        repeat(ctx.clone(), accident::Lookup::new(ctx.clone(), store.clone()), down.clone());
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         store,
@@ -110,12 +112,13 @@ pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutd
         restores: seen,
         volumes: VolumeIndex::default(),
         plans: Arc::default(),
+        timeline,
     };
     let orphans = orphans::run(reconciler.clone(), down.clone());
     let restores = drive("restore", controller, ctx, TIMEOUT, down, move |restore| {
         reconcile(reconciler.clone(), restore)
     });
-    tokio::join!(restores, orphans, accident);
+    tokio::join!(restores, orphans);
 }
 
 async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Action> {
@@ -129,6 +132,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             reconciler.context(&uid, &facts.restore),
             facts,
             &reconciler.plans,
+            reconciler.timeline,
         ))
         .await;
     }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{self, ObjectRef};
 use kube::{Resource, ResourceExt};
@@ -16,7 +17,7 @@ use super::scheduler::progress::SitesProgress;
 use crate::cluster::Context;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::data::Movers;
-use crate::kinds::{Restore, Time};
+use crate::kinds::{Restore, RestoreStatus, Time, UndoSource};
 use crate::store::Store;
 
 pub const CANCELLED: &str = "cancelled";
@@ -35,6 +36,10 @@ pub struct RunState {
     pub last_write: Arc<parking_lot::Mutex<Option<Time>>>,
 }
 
+/// Answers a dry run with `source.recycleBin.timeline`.
+pub type Timeline =
+    for<'a> fn(&'a Context, &'a Store, &'a UndoSource) -> BoxFuture<'a, RestoreStatus>;
+
 #[derive(Clone)]
 pub struct Reconciler {
     pub ctx: Context,
@@ -43,6 +48,7 @@ pub struct Reconciler {
     pub volumes: VolumeIndex,
     pub runs: RunStates,
     pub plans: Arc<parking_lot::Mutex<Remembered>>,
+    pub timeline: Timeline,
     pub restores: reflector::Store<DeserializeGuard<Restore>>,
 }
 

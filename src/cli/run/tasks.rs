@@ -16,8 +16,8 @@ use crate::fleet::inventory::{self, Inventories};
 use crate::notify::{self, PageSettings};
 use crate::store::Store;
 use crate::{
-    adoption, backup, breaker, check, deletion, drill, hold, journal, legal_hold, recycle_bin,
-    restore, site,
+    adoption, backup, breaker, check, deletion, diagnosis, drill, hold, journal, legal_hold,
+    recycle_bin, restore, site,
 };
 
 /// How long the controllers wait for the first ownership check. A cancel must work without the store.
@@ -97,9 +97,10 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         backup::expiry::trim::run(ctx(), store(), down()).boxed(),
         backup::housekeeping::run(ctx(), store(), down()).boxed(),
         // Recovery.
-        restore::run(ctx(), store(), movers.clone(), down()).boxed(),
+        restore::run(ctx(), store(), movers.clone(), diagnosis::timeline::status, down()).boxed(),
         restore::serving::history::run(ctx(), down()).boxed(),
-        restore::health::monitor::run(ctx(), store(), fleet(), down()).boxed(),
+        diagnosis::accident::run(ctx(), store(), down()).boxed(),
+        diagnosis::health::monitor::run(ctx(), store(), fleet(), down()).boxed(),
         hold::fence::orphans::run(ctx(), down()).boxed(),
         drill::run(ctx(), store(), down()).boxed(),
         data::capacity::run(movers.clone(), settings.data_movers, down()).boxed(),

@@ -29,21 +29,22 @@ use self::tally::Tally;
 use super::consent::{Remembered, Writes};
 use super::job::{Job, JobScope, SitePhase, failure};
 use super::missing::Moment;
+use super::new_claim;
 use super::plan::wording::nothing_to_revert;
+use super::registry::Timeline;
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
 use super::site::policies::stored::State;
 use super::site::prepare::ExistingSites;
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
-use super::{new_claim, timeline};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Result, write_status};
 use crate::data::cleanup;
 use crate::kinds::format::counted;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportOptions,
-    ReportType, Restore, RestoreFailure, RestoreStatus, UndoSource, names,
+    ReportType, Restore, RestoreFailure, RestoreStatus, names,
 };
 use crate::restore::action::rules::Sites;
 use crate::snapshots::objects::Owner;
@@ -58,6 +59,7 @@ pub async fn reconcile(
     mut context: RestoreContext,
     facts: Facts,
     remembered: &Mutex<Remembered>,
+    timeline: Timeline,
 ) -> Result<Action> {
     let restore = &facts.restore;
     if restore.has_ended() {
@@ -83,7 +85,7 @@ pub async fn reconcile(
             failures: Vec::from_iter(result.err().map(|error| source_failure("", error))),
             ..RestoreStatus::default()
         },
-        (None, Some(source), _) => list_entries(&context, source).await,
+        (None, Some(source), _) => timeline(&context.cluster, &context.store, source).await,
         (None, None, Some(options)) => Box::pin(report(&context, restore, options)).await,
         (None, None, None) => {
             let (status, writes) = Box::pin(plan(&context, &facts)).await;
@@ -152,20 +154,6 @@ fn store_nothing(context: &mut RestoreContext) {
     context.cluster.client = without_writes(&context.cluster.client);
     context.cluster.once = context.cluster.client.clone();
     context.cluster.bulk = context.cluster.client.clone();
-}
-
-async fn list_entries(context: &RestoreContext, source: &UndoSource) -> RestoreStatus {
-    match Box::pin(timeline::report(&context.cluster, &context.store, source)).await {
-        Ok((report, choice)) => RestoreStatus {
-            undo: Some(report),
-            failures: choice.failures,
-            notices: choice.notices,
-            ..RestoreStatus::default()
-        },
-        Err(error) => {
-            RestoreStatus { failures: vec![source_failure("", error)], ..RestoreStatus::default() }
-        }
-    }
 }
 
 async fn report(

@@ -1,10 +1,10 @@
 //! Decides whether a tenant serves. Every restore, undo and rollback asks [`check`] before it succeeds.
 
 mod decide;
-pub(super) mod facts;
+pub(crate) mod facts;
 pub mod history;
 pub(super) mod links;
-pub(super) mod memory;
+pub(crate) mod memory;
 mod observe;
 mod path;
 mod start;

@@ -9,11 +9,11 @@ use super::operator::request_of;
 use super::recovery::{Recovery, Writes};
 use super::week::{AUTOSCALER, DATABASE, OPERATED, POLICY, RESET, generate, key};
 use crate::cluster::objects::key::ObjectKey;
+use crate::diagnosis::timeline::describe::command;
+use crate::diagnosis::timeline::proposal::History;
 use crate::journal::details::Writer;
 use crate::restore::action::rules::{Differing, Rules, Sites};
 use crate::restore::gate::decide::judge;
-use crate::restore::timeline::describe::command;
-use crate::restore::timeline::proposal::History;
 
 const WEEKS: u64 = 200;
 

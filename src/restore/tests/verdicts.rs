@@ -8,16 +8,16 @@ use super::cluster::{Cluster, SITES};
 use super::operator::request_of;
 use super::week::{DATABASE, generate, key};
 use crate::cluster::objects::outline::Outline;
+use crate::diagnosis::health::accidents;
+use crate::diagnosis::health::decide::verdict;
+use crate::diagnosis::health::facts::Facts;
+use crate::diagnosis::timeline::refusals;
 use crate::journal::details::Writer;
 use crate::kinds::{Accident, HealthState, Site, TenantHealth};
 use crate::restore::database_fixtures::at;
 use crate::restore::gate::facts::Tenant;
-use crate::restore::health::accidents;
-use crate::restore::health::decide::verdict;
-use crate::restore::health::facts::Facts;
 use crate::restore::serving::facts::{self as serving, Expected, Pod, Workload};
 use crate::restore::serving::summary::survey_of;
-use crate::restore::timeline::refusals;
 
 const WEEKS: u64 = 100;
 

@@ -9,9 +9,9 @@ use super::cluster::{Cluster, Data, FIELDS, SITES, State, data_of};
 use super::operator::{Plan, request_of};
 use super::oracle::Oracle;
 use crate::cluster::objects::key::ObjectKey;
+use crate::diagnosis::timeline::describe::command;
 use crate::journal::details::Writer;
 use crate::journal::facts::{Origin, Version};
-use crate::restore::timeline::describe::command;
 use crate::restore::undo::request::Request;
 
 #[derive(Clone, Copy, Debug)]

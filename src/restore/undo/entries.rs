@@ -15,8 +15,8 @@ use crate::kinds::{
 };
 use crate::restore::job::failure;
 use crate::restore::source::selection::{Choice, SourceError};
-use crate::restore::timeline::read::{Found, Purpose, read};
 use crate::restore::undo::fleet::{Undo, find_sites};
+use crate::restore::undo::found::{Found, Purpose, read};
 use crate::restore::undo::request::Request;
 use crate::store::Store;
 

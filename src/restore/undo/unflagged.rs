@@ -15,10 +15,9 @@ use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::Part;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed, listed};
 use crate::kinds::{ChangedValue, Site, TimelineAction};
-use crate::restore::health::facts::is_open;
 use crate::restore::job::Unflagged;
 use crate::restore::source::selection::SourceError;
-use crate::restore::timeline::read::{Purpose, read};
+use crate::restore::undo::found::{Purpose, read};
 
 const MAX_LINES: usize = 5;
 const MAX_NAMED: usize = 3;
@@ -85,7 +84,7 @@ pub fn describe(
     let start = undone().map(|it| (it.time, it.position)).min().unwrap_or((request.since_time, 0));
 
     let is_later_work = |it: &&Event| {
-        is_open(it) && !it.is_controlled && !is_undone(it) && (it.time, it.position) > start
+        it.is_open() && !it.is_controlled && !is_undone(it) && (it.time, it.position) > start
     };
     let later = parts.iter().rev().filter_map(|(entry, part)| {
         let events = Vec::from_iter(part.events.iter().filter(is_later_work));

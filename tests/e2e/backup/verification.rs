@@ -686,7 +686,13 @@ async fn restore_in_process() {
                     store.clone(),
                     stop_signal.clone()
                 ),
-                reprieve::restore::run(context, store, None, stop_signal),
+                reprieve::restore::run(
+                    context,
+                    store,
+                    None,
+                    reprieve::diagnosis::timeline::status,
+                    stop_signal
+                ),
             );
         })
     };
@@ -706,7 +712,13 @@ async fn restore_in_process() {
                     store.clone(),
                     stop_signal.clone()
                 ),
-                reprieve::restore::run(context, store, None, stop_signal),
+                reprieve::restore::run(
+                    context,
+                    store,
+                    None,
+                    reprieve::diagnosis::timeline::status,
+                    stop_signal
+                ),
             );
         })
     };

@@ -53,6 +53,13 @@ pub struct Event {
     pub leaves: Option<Arc<Leaves>>,
 }
 
+impl Event {
+    /// Whether it may be damage that nobody has repaired.
+    pub fn is_open(&self) -> bool {
+        !self.is_undone && !self.is_routine && !self.writer.is_reprieve()
+    }
+}
+
 /// What connects a deletion with other events.
 #[derive(Clone, Debug)]
 pub struct Deleted {

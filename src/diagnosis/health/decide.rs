@@ -7,13 +7,13 @@ use kube::ResourceExt;
 use super::damage::{self, Damage, name_of, next_step};
 use super::facts::{Facts, held_for, is_not_ready_for};
 use super::{history, suspects};
+use crate::diagnosis::timeline::describe::command;
 use crate::kinds::format::displayed;
 use crate::kinds::{
     Command, DeletionPhase, EntryId, HealthState, NextStep, Reach, Reason, Serving, SiteState,
     names,
 };
 use crate::restore::serving::facts::{Problem, Symptom};
-use crate::restore::timeline::describe::command;
 use crate::store::CatalogueEntry;
 
 const MAX_CAUSE_BYTES: usize = 400;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::decide::Verdict;
-use super::facts::is_open;
+use crate::diagnosis::timeline::describe::{command, is_destructive};
 use crate::journal::timeline::entries::{Entry, without_tenant};
+use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::{MAX_PAUSE_SECONDS, Part};
 use crate::kinds::{Accident, EntryId, HealthState, TimelineAction as Action};
-use crate::restore::timeline::describe::{command, is_destructive};
 
 const MAX_ACCIDENTS: usize = 50;
 const MAX_NAMED: usize = 10;
@@ -63,7 +63,7 @@ pub fn find(
     let is_suspect = |entry: &Entry| companions.contains_key(&entry.id());
     let open = entries
         .iter()
-        .filter(|it| is_suspect(it) || is_destructive(it) && it.events().any(is_open));
+        .filter(|it| is_suspect(it) || is_destructive(it) && it.events().any(Event::is_open));
     let all = Vec::from_iter(open.map(|it| (it, deeds(it))));
     let positions: HashMap<_, _> = all.iter().enumerate().map(|(at, it)| (it.0.id(), at)).collect();
     // Only entries that share a deed can be alike.

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::source::selection::SourceError;
 use super::timeline::entries_since;
 use crate::cluster::objects::breaker::{Accident, KINDS, Trip};
-use crate::cluster::{Context, Error, Loop, Result};
+use crate::cluster::{Context, Error, Loop, Result, Shutdown, repeat};
 use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::Part;
 use crate::kinds::{Time, TimelineAction};
+use crate::restore::source::selection::SourceError;
 use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -18,7 +18,11 @@ const PAUSE_FACTOR: u32 = 5;
 /// How long before the first hit an entry may have begun.
 const LEAD_SECONDS: i64 = 3600;
 
-pub struct Lookup {
+pub async fn run(ctx: Context, store: Store, down: Shutdown) {
+    repeat(ctx.clone(), Lookup { ctx, store, settled: None }, down).await;
+}
+
+struct Lookup {
     ctx: Context,
     store: Store,
     /// The hits whose entries have ended, and the number of their Sites.
@@ -62,10 +66,6 @@ fn may_be_hit(part: &Part, event: &Event) -> bool {
 }
 
 impl Lookup {
-    pub fn new(ctx: Context, store: Store) -> Self {
-        Self { ctx, store, settled: None }
-    }
-
     async fn find(&self, trip: &Trip, (first, last): (Time, Time)) -> Result<Vec<Entry>> {
         let mut entries = entries_since(&self.ctx, &self.store, first.plus_seconds(-LEAD_SECONDS))
             .await

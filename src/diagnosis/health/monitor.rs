@@ -19,8 +19,8 @@ use crate::fleet::Fleet;
 use crate::kinds::check::is_scratch;
 use crate::kinds::{HealthState, Reason, Serving, Site, SiteStatus, names};
 use crate::restore::serving::survey;
-use crate::restore::timeline::read::{Purpose, read};
 use crate::restore::undo::fleet::Undo;
+use crate::restore::undo::found::{Purpose, read};
 use crate::restore::undo::request::Request;
 use crate::store::Store;
 

@@ -2,6 +2,7 @@
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
+use crate::diagnosis::timeline::describe::Refusals;
 use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::Part;
@@ -10,7 +11,6 @@ use crate::kinds::{
 };
 use crate::restore::gate::facts::Tenant;
 use crate::restore::serving::facts::Survey;
-use crate::restore::timeline::describe::Refusals;
 use crate::store::CatalogueEntry;
 
 /// An older entry is an unlikely cause of an outage.
@@ -40,10 +40,6 @@ pub struct Open<'a> {
     pub entry: &'a Entry,
     pub part: &'a Part,
     pub event: &'a Event,
-}
-
-pub fn is_open(event: &Event) -> bool {
-    !event.is_undone && !event.is_routine && !event.writer.is_reprieve()
 }
 
 pub fn held_for(site: &Site, reason: Reason) -> impl DoubleEndedIterator<Item = &HeldBackup> {
@@ -83,7 +79,7 @@ impl<'a> Facts<'a> {
     }
 
     pub fn open(&self, action: Action) -> impl DoubleEndedIterator<Item = Open<'a>> + use<'a> {
-        self.events().filter(move |it| it.event.action == action && is_open(it.event))
+        self.events().filter(move |it| it.event.action == action && it.event.is_open())
     }
 
     pub fn last_deletion(&self, key: &ObjectKey) -> Option<Open<'a>> {

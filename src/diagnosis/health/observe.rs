@@ -8,15 +8,15 @@ use kube::ResourceExt;
 use super::decide::{Verdict, has_workloads, needs_backups, verdict};
 use super::facts::{Facts, has_symptom, may_be_emptied};
 use crate::cluster::Context;
+use crate::diagnosis::timeline::describe::Refusals;
+use crate::diagnosis::timeline::proposal::may_harm;
+use crate::diagnosis::timeline::refusals;
 use crate::journal::timeline::entries::Entry;
 use crate::kinds::{Reach, Site, Time};
 use crate::restore::gate::facts::Tenant;
 use crate::restore::gate::observe::tenants;
 use crate::restore::serving::facts::Survey;
 use crate::restore::serving::memory::recall;
-use crate::restore::timeline::describe::Refusals;
-use crate::restore::timeline::proposal::may_harm;
-use crate::restore::timeline::refusals;
 use crate::restore::undo::fleet::Undo;
 use crate::store::CatalogueEntry;
 

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use super::facts::{Facts, Open};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
+use crate::diagnosis::timeline::describe::is_destructive;
 use crate::journal::timeline::event::Event;
 use crate::kinds::{Reach, Time, TimelineAction as Action};
 use crate::restore::gate::decide::judge;
 use crate::restore::gate::decide::service::selects;
 use crate::restore::gate::facts::Proposal;
 use crate::restore::serving::facts::{Problem, Symptom};
-use crate::restore::timeline::describe::is_destructive;
 
 /// A tenant that has served for this long after an event was not hurt by it, unless its symptom says so.
 const LEAD_SECONDS: i64 = 300;

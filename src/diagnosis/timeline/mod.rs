@@ -1,34 +1,34 @@
 //! Lists the entries of the journal, together with the state of their Sites.
 
-pub(super) mod describe;
-pub(super) mod proposal;
-pub(super) mod read;
-pub(super) mod refusals;
+pub(crate) mod describe;
+pub(crate) mod proposal;
+pub(crate) mod refusals;
 
+use futures::future::BoxFuture;
 use kube::ResourceExt;
 
 use self::describe::Describer;
-use self::read::{Found, Purpose, read};
-use super::undo::fleet::{Undo, find_sites, unavailable};
-use super::undo::notices;
-use super::undo::request::Request;
 use crate::cluster::Context;
+use crate::diagnosis::health::accidents;
+use crate::diagnosis::health::observe::{Judged, judge, suspicious};
 use crate::journal::timeline::entries::Entry;
 use crate::kinds::{
-    FleetHealth, HealthState, Site, Time, Timeline, TimelineBackup, TimelineScope, UndoReport,
-    UndoSource,
+    FleetHealth, HealthState, RestoreStatus, Site, Time, Timeline, TimelineBackup, TimelineScope,
+    UndoReport, UndoSource,
 };
-use crate::restore::health::accidents;
-use crate::restore::health::observe::{Judged, judge, suspicious};
 use crate::restore::job::failure;
 use crate::restore::serving;
 use crate::restore::source::selection::{Choice, SourceError};
+use crate::restore::undo::fleet::{Undo, find_sites, unavailable};
+use crate::restore::undo::found::{Found, Purpose, read};
+use crate::restore::undo::notices;
+use crate::restore::undo::request::Request;
 use crate::store::Store;
 
 const MAX_BACKUPS: usize = 200;
 
 /// Returns the entries of all Sites since this time.
-pub async fn entries_since(
+pub(super) async fn entries_since(
     ctx: &Context,
     store: &Store,
     since: Time,
@@ -40,8 +40,25 @@ pub async fn entries_since(
     Ok(read(&undo, &sites, Some(since), Purpose::List { until: ctx.now() }).await?.entries)
 }
 
+/// Answers the Restore that asks for a timeline.
+pub fn status<'a>(
+    ctx: &'a Context,
+    store: &'a Store,
+    source: &'a UndoSource,
+) -> BoxFuture<'a, RestoreStatus> {
+    Box::pin(async move {
+        let (undo, failures, notices) = match report(ctx, store, source).await {
+            Ok((report, choice)) => (Some(report), choice.failures, choice.notices),
+            Err(SourceError::Refused(reason, why) | SourceError::Waiting(reason, why)) => {
+                (None, vec![failure("", None, reason, why)], vec![])
+            }
+        };
+        RestoreStatus { undo, failures, notices, ..RestoreStatus::default() }
+    })
+}
+
 /// The choice has only failures and notices. The Sites get their verdicts even without the store.
-pub async fn report(
+async fn report(
     ctx: &Context,
     store: &Store,
     source: &UndoSource,
@@ -52,7 +69,7 @@ pub async fn report(
     let request = Request::for_timeline(source.ids.clone().filter(|_| !only_outages));
     let until = source.until_time.unwrap_or(ctx.now().plus_seconds(86_400));
     if let Some(since) = source.since_time {
-        super::undo::fleet::check_period(since, Some(until))?;
+        crate::restore::undo::fleet::check_period(since, Some(until))?;
     }
 
     // The journal flags a Site when it sees a deletion, so it must catch up first.
@@ -146,7 +163,11 @@ async fn list<'a>(
 
     let mut choice = undo.limits(sites);
     choice.failures.extend(
-        sites.iter().copied().filter(|it| !undo.has_bin(it)).map(super::undo::failures::bin_off),
+        sites
+            .iter()
+            .copied()
+            .filter(|it| !undo.has_bin(it))
+            .map(crate::restore::undo::failures::bin_off),
     );
     let without = sites.iter().copied().filter(|it| undo.has_bin(it) && !undo.records_changes(it));
     choice
