@@ -46,6 +46,9 @@ struct Args {
     /// `spec.parallelism` of the Restores.
     #[arg(long, default_value_t = 4)]
     parallelism: i32,
+    /// Operator binary, to measure another build.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: std::path::PathBuf,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -63,7 +66,7 @@ struct Sample {
 async fn main() -> Result<()> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let args = Args::parse();
-    let sandbox = Sandbox::start(Options::new(env!("CARGO_BIN_EXE_reprieve"))).await?;
+    let sandbox = Sandbox::start(Options::new(&args.operator)).await?;
     sandbox.install().await?;
     let client = sandbox.admin();
     let objects = create_uneven_fleet(&client, args.sites).await?;
@@ -94,7 +97,7 @@ async fn main() -> Result<()> {
         for Sample { at, expected, no_later, actual } in &samples {
             let met = if actual <= no_later { "met" } else { "MISSED" };
             println!(
-                "    at {at:>2}%: {actual:>6.1} s left; p50 {expected:>6.1} s, p90 \
+                "    at {at:>2}%: {actual:>6.1} s left; expected {expected:>6.1} s, latest \
                  {no_later:>6.1} s: {met}"
             );
         }
@@ -120,7 +123,7 @@ async fn main() -> Result<()> {
         let (Some(min), Some(max)) = (errors.first(), errors.last()) else { continue };
         let median = errors[errors.len() / 2];
         println!(
-            "at {at:>2}%: {} rounds, {:.0}% finished before the p90; p50 error {median:+.0}% \
+            "at {at:>2}%: {} rounds, {:.0}% finished before the latest time; error {median:+.0}% \
              (median), from {min:+.0}% to {max:+.0}%",
             subset.len(),
             met(&subset),
@@ -128,7 +131,7 @@ async fn main() -> Result<()> {
     }
     let subset: Vec<&Sample> = all.iter().collect();
     println!(
-        "total: {} estimates, {:.0}% finished before the p90 (target: 85% to 95%)",
+        "total: {} estimates, {:.0}% finished before the latest time (aim: at least 85%)",
         subset.len(),
         met(&subset)
     );

@@ -32,11 +32,11 @@ spec:
       jsonPath: .status.objects.done
       name: Objects
       type: integer
-    - description: Estimated completion time (p50)
+    - description: Estimated completion time
       jsonPath: .status.estimatedCompletionTime
       name: Expected
       type: string
-    - description: Upper estimate of the completion time (p90)
+    - description: Upper estimate of the completion time
       jsonPath: .status.noLaterThanTime
       name: No later than
       priority: 1
@@ -1113,7 +1113,7 @@ spec:
                 type: object
               estimatedCompletionTime:
                 description: |-
-                  The median (p50) estimate of when every Site will be done. Unset if the Restore has finished
+                  The estimate of when every Site will be done. Unset if the Restore has finished
                   or there is no data for an estimate. See `estimateBasis`.
                 format: date-time
                 nullable: true
@@ -1194,7 +1194,7 @@ spec:
                 - objects
                 type: object
               noLaterThanTime:
-                description: The 90th percentile (p90) estimate of when every Site will be done.
+                description: That estimate, with a margin of half the remaining time.
                 format: date-time
                 nullable: true
                 type: string
@@ -1896,11 +1896,11 @@ spec:
                   description: The estimated completion time of a stage.
                   properties:
                     estimatedCompletionTime:
-                      description: The median (p50) estimate.
+                      description: The estimate.
                       format: date-time
                       type: string
                     noLaterThanTime:
-                      description: The 90th percentile (p90) estimate.
+                      description: The estimate, with a margin of half the remaining time.
                       format: date-time
                       type: string
                     stage:

@@ -1190,7 +1190,7 @@ spec:
                     type: object
                   estimatedCompletionTime:
                     description: |-
-                      The median (p50) estimate of when the Site will be restored. Unset if there is no data for
+                      The estimate of when the Site will be restored. Unset if there is no data for
                       an estimate.
                     format: date-time
                     nullable: true
@@ -1200,7 +1200,7 @@ spec:
                     nullable: true
                     type: string
                   noLaterThanTime:
-                    description: The 90th percentile (p90) estimate of when the Site will be restored.
+                    description: That estimate, with a margin of half the remaining time.
                     format: date-time
                     nullable: true
                     type: string
@@ -1247,11 +1247,11 @@ spec:
                       description: The estimated completion time of a stage.
                       properties:
                         estimatedCompletionTime:
-                          description: The median (p50) estimate.
+                          description: The estimate.
                           format: date-time
                           type: string
                         noLaterThanTime:
-                          description: The 90th percentile (p90) estimate.
+                          description: The estimate, with a margin of half the remaining time.
                           format: date-time
                           type: string
                         stage:

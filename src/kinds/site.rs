@@ -506,11 +506,11 @@ pub struct SiteRestore {
     pub objects_done: i64,
     /// The number of objects in the backup.
     pub objects_total: i64,
-    /// The median (p50) estimate of when the Site will be restored. Unset if there is no data for
+    /// The estimate of when the Site will be restored. Unset if there is no data for
     /// an estimate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_completion_time: Option<Time>,
-    /// The 90th percentile (p90) estimate of when the Site will be restored.
+    /// That estimate, with a margin of half the remaining time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_later_than_time: Option<Time>,
     /// The data that the estimates are based on. Unset if there is no estimate.

@@ -48,9 +48,9 @@ metrics! {
         /// Restore requests that the API server rejected with 429 or 503 and that are retried
         requests_refused: Counter = "restore_requests_refused",
         /// Estimates of finished Restores, made at `at` percent of objects restored, by whether the
-        /// Restore ended by noLaterThanTime (p90)
+        /// Restore ended by noLaterThanTime
         estimates: Family<Checked, Counter> = "restore_estimates",
-        /// Actual remaining time divided by the estimate (p50), at `at` percent of objects restored
+        /// Actual remaining time divided by the estimate, at `at` percent of objects restored
         errors: Family<At, Histogram> = "restore_estimate_error_ratio"
             (Family::new_with_constructor(|| Histogram::new(RATIOS))),
     }

@@ -1190,7 +1190,7 @@ spec:
                     type: object
                   estimatedCompletionTime:
                     description: |-
-                      The median (p50) estimate of when the Site will be restored. Unset if there is no data for
+                      The estimate of when the Site will be restored. Unset if there is no data for
                       an estimate.
                     format: date-time
                     nullable: true
@@ -1200,7 +1200,7 @@ spec:
                     nullable: true
                     type: string
                   noLaterThanTime:
-                    description: The 90th percentile (p90) estimate of when the Site will be restored.
+                    description: That estimate, with a margin of half the remaining time.
                     format: date-time
                     nullable: true
                     type: string
@@ -1247,11 +1247,11 @@ spec:
                       description: The estimated completion time of a stage.
                       properties:
                         estimatedCompletionTime:
-                          description: The median (p50) estimate.
+                          description: The estimate.
                           format: date-time
                           type: string
                         noLaterThanTime:
-                          description: The 90th percentile (p90) estimate.
+                          description: The estimate, with a margin of half the remaining time.
                           format: date-time
                           type: string
                         stage:
@@ -5405,11 +5405,11 @@ spec:
       jsonPath: .status.objects.done
       name: Objects
       type: integer
-    - description: Estimated completion time (p50)
+    - description: Estimated completion time
       jsonPath: .status.estimatedCompletionTime
       name: Expected
       type: string
-    - description: Upper estimate of the completion time (p90)
+    - description: Upper estimate of the completion time
       jsonPath: .status.noLaterThanTime
       name: No later than
       priority: 1
@@ -6486,7 +6486,7 @@ spec:
                 type: object
               estimatedCompletionTime:
                 description: |-
-                  The median (p50) estimate of when every Site will be done. Unset if the Restore has finished
+                  The estimate of when every Site will be done. Unset if the Restore has finished
                   or there is no data for an estimate. See `estimateBasis`.
                 format: date-time
                 nullable: true
@@ -6567,7 +6567,7 @@ spec:
                 - objects
                 type: object
               noLaterThanTime:
-                description: The 90th percentile (p90) estimate of when every Site will be done.
+                description: That estimate, with a margin of half the remaining time.
                 format: date-time
                 nullable: true
                 type: string
@@ -7269,11 +7269,11 @@ spec:
                   description: The estimated completion time of a stage.
                   properties:
                     estimatedCompletionTime:
-                      description: The median (p50) estimate.
+                      description: The estimate.
                       format: date-time
                       type: string
                     noLaterThanTime:
-                      description: The 90th percentile (p90) estimate.
+                      description: The estimate, with a margin of half the remaining time.
                       format: date-time
                       type: string
                     stage:

@@ -77,13 +77,13 @@ use crate::kinds::time::Time;
         name = "Expected",
         type_ = "string",
         json_path = ".status.estimatedCompletionTime",
-        description = "Estimated completion time (p50)"
+        description = "Estimated completion time"
     ),
     printcolumn(
         name = "No later than",
         type_ = "string",
         json_path = ".status.noLaterThanTime",
-        description = "Upper estimate of the completion time (p90)",
+        description = "Upper estimate of the completion time",
         priority = "1"
     ),
     printcolumn(
@@ -565,11 +565,11 @@ pub struct RestoreStatus {
     /// When the restore started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
-    /// The median (p50) estimate of when every Site will be done. Unset if the Restore has finished
+    /// The estimate of when every Site will be done. Unset if the Restore has finished
     /// or there is no data for an estimate. See `estimateBasis`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_completion_time: Option<Time>,
-    /// The 90th percentile (p90) estimate of when every Site will be done.
+    /// That estimate, with a margin of half the remaining time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_later_than_time: Option<Time>,
     /// The data that the estimates are based on.

@@ -25,9 +25,9 @@ pub struct EstimateBasis {
 pub struct StageEstimate {
     /// The stage: `Queue`, `Create`, `WaitForReady` or `Verify`.
     pub stage: String,
-    /// The median (p50) estimate.
+    /// The estimate.
     pub estimated_completion_time: Time,
-    /// The 90th percentile (p90) estimate.
+    /// The estimate, with a margin of half the remaining time.
     pub no_later_than_time: Time,
 }
 

@@ -152,7 +152,7 @@ pub fn progress(restore: &Restore, reader: &Reader) -> String {
     match (status.estimated_completion_time, status.no_later_than_time) {
         (Some(expected), Some(latest)) => {
             text += &format!(
-                "; estimated completion {}, p90 {}",
+                "; estimated completion {}, at the latest {}",
                 reader.time(expected),
                 reader.time(latest)
             );

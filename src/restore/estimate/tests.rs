@@ -1,5 +1,6 @@
 //! Tests estimates against runs with known durations.
 
+use super::rates::SecondsLeft;
 use super::*;
 
 fn secs(seconds: f64) -> Duration {
@@ -49,10 +50,10 @@ fn gives_no_estimate_without_samples() {
     let mut drills = Measurements { earlier: vec![drilled], ..known(vec![]) };
     let estimated = estimate(&drills, &[queued(10)], 4).unwrap();
     assert_eq!(estimated.end, None);
-    assert!((estimated.create.unwrap().p50.as_secs_f64() - 30.0).abs() < 1.0, "{estimated:?}");
+    assert!((estimated.create.unwrap().expected.as_secs_f64() - 30.0).abs() < 1.0, "{estimated:?}");
     // A drill does not wait for workloads, so earlier drills are enough for it.
     drills.ready_timeout = None;
-    assert!((all(&drills, &[queued(10)], 4).p50.as_secs_f64() - 40.0).abs() < 1.0);
+    assert!((all(&drills, &[queued(10)], 4).expected.as_secs_f64() - 40.0).abs() < 1.0);
 }
 
 /// With identical sites, only the number of slots matters.
@@ -63,11 +64,11 @@ fn more_slots_shorten_the_queue() {
     for (slots, expected) in [(1, 120.0), (4, 30.0), (12, 10.0), (100, 10.0)] {
         let end = end(&known, &sites, slots);
         let all = end.all.unwrap();
-        let p50 = all.p50.as_secs_f64();
-        assert!((p50 - expected).abs() < expected * 0.03, "{slots}: {p50}");
-        assert!(all.p90 > all.p50);
+        let seconds = all.expected.as_secs_f64();
+        assert!((seconds - expected).abs() < expected * 0.03, "{slots}: {seconds}");
+        assert!(all.latest > all.expected);
         // Sites finish in queue order.
-        assert!(end.sites.is_sorted_by_key(|left| left.unwrap().p50), "{end:?}");
+        assert!(end.sites.is_sorted_by_key(|left| left.unwrap().expected), "{end:?}");
     }
 }
 
@@ -85,7 +86,7 @@ fn lists_the_remaining_stages_of_each_site() {
     assert_eq!(names(2), ["Create", "WaitForReady", "Verify"]);
     assert_eq!(names(4), ["Queue", "Create", "WaitForReady", "Verify"]);
     for stages in &estimated.stages {
-        assert!(stages.is_sorted_by_key(|(_, left)| left.p50), "{stages:?}");
+        assert!(stages.is_sorted_by_key(|(_, left)| left.expected), "{stages:?}");
     }
     let sites = estimated.end.unwrap().sites;
     assert_eq!(Some(estimated.stages[4][3].1), sites[4]);
@@ -127,21 +128,21 @@ fn stages_end_in_order() {
     let known = known(vec![sample(10, 8.0, 30.0, 2.0)]);
     let estimate = estimate(&known, &vec![queued(10); 8], 2).unwrap();
     let end = estimate.end.unwrap();
-    let p50 = [estimate.queue, estimate.create, end.ready, end.all]
+    let seconds = [estimate.queue, estimate.create, end.ready, end.all]
         .map(Option::unwrap)
-        .map(|left| left.p50.as_secs());
-    for (p50, expected) in p50.into_iter().zip([30, 38, 68, 70]) {
-        assert!(p50.abs_diff(expected) <= 2, "{p50} {expected}");
+        .map(|left| left.expected.as_secs());
+    for (seconds, expected) in seconds.into_iter().zip([30, 38, 68, 70]) {
+        assert!(seconds.abs_diff(expected) <= 2, "{seconds} {expected}");
     }
 }
 
 #[test]
 fn remaining_time_depends_on_the_stage() {
     let known = known(vec![sample(100, 50.0, 20.0, 10.0)]);
-    let basis = Basis::of(&known).unwrap();
+    let rates = Rates::of(&known).unwrap();
     let rows = [
         (100, Stage::Queued, 80.0),
-        (200, Stage::Queued, 140.0),
+        (260, Stage::Queued, 140.0),
         (100, Stage::Creating(50), 55.0),
         (100, Stage::Creating(500), 30.0),
         (100, Stage::WaitingForReady(secs(5.0)), 25.0),
@@ -152,37 +153,28 @@ fn remaining_time_depends_on_the_stage() {
     ];
     for (objects, stage, expected) in rows {
         let SecondsLeft { create, waiting, verify, hooks } =
-            basis.draw(&at(objects, stage), &mut Rng::with_seed(1));
+            rates.left_of_site(&at(objects, stage));
         let left = create + waiting + verify + hooks;
         assert!((left - expected).abs() < 1e-6, "{stage:?}: {left}");
     }
     let stuck = Pending { stuck: secs(40.0), ..at(100, Stage::Creating(50)) };
-    assert_eq!(basis.draw(&stuck, &mut Rng::with_seed(1)).waiting, 60.0);
-}
-
-/// A site that has waited longer than most is compared with the even longer waits.
-#[test]
-fn a_long_wait_is_drawn_from_long_waits() {
-    let waits = [1.0, 1.0, 1.0, 1.0, 1.0, 100.0];
-    let known = known(waits.map(|ready| sample(10, 1.0, ready, 1.0)).to_vec());
-    let all = all(&known, &[at(10, Stage::WaitingForReady(secs(10.0)))], 1);
-    assert!((all.p50.as_secs_f64() - 91.0).abs() < 3.0, "{all:?}");
+    assert_eq!(rates.left_of_site(&stuck).waiting, 60.0);
 }
 
 /// Each site has a fixed cost, so a large site is faster than many small ones.
 #[test]
 fn separates_fixed_and_per_object_cost() {
-    let took = |n: u64| sample(n, 2.0 + n as f64 * 0.01, 0.0, 0.0);
+    let took = |n: u64| sample(n, 6.0 + n as f64 * 0.1, 0.0, 0.0);
     let known = known(vec![took(10), took(20), took(40)]);
-    let p50 = all(&known, &[queued(1000)], 1).p50.as_secs_f64();
-    assert!((p50 - 12.0).abs() < 1.0, "{p50}");
+    let seconds = all(&known, &[queued(1000)], 1).expected.as_secs_f64();
+    assert!((seconds - 106.0).abs() < 1.0, "{seconds}");
 }
 
 #[test]
 fn an_unfinished_site_always_has_time_left() {
     let known = known(vec![sample(10, 0.0, 0.0, 0.0)]);
     let all = all(&known, &[at(10, Stage::Verifying)], 4);
-    assert_eq!(all, Remaining { p50: MIN_REMAINING, p90: MIN_REMAINING });
+    assert_eq!(all, Remaining { expected: MIN_REMAINING, latest: MIN_REMAINING });
     // An ETA that has passed is replaced.
     let now: Time = serde_json::from_str("\"2026-11-23T07:00:00Z\"").unwrap();
     let published = Eta::of(all, None, now);
@@ -196,7 +188,7 @@ fn an_unfinished_site_always_has_time_left() {
 fn waiting_takes_no_slot() {
     let known = known(vec![sample(10, 1.0, 100.0, 0.0)]);
     let end = end(&known, &[queued(10), queued(10), queued(10)], 1);
-    assert!(end.sites[2].unwrap().p50 < secs(110.0), "{end:?}");
+    assert!(end.sites[2].unwrap().expected < secs(110.0), "{end:?}");
 }
 
 /// Hooks run last, occupy no slot, and do not affect sites without hooks.
@@ -214,14 +206,14 @@ fn adds_hook_time_only_to_sites_with_hooks() {
         // A hook that exceeds all samples is expected to run as long again.
         (with(at(10, Stage::RunningHooks(secs(90.0)))), 90.0),
     ] {
-        let p50 = all(&known, std::slice::from_ref(&site), 1).p50.as_secs_f64();
-        assert!((p50 - expected).abs() < expected * 0.03, "{site:?}: {p50}");
+        let seconds = all(&known, std::slice::from_ref(&site), 1).expected.as_secs_f64();
+        assert!((seconds - expected).abs() < expected * 0.03, "{site:?}: {seconds}");
     }
     let end = end(&known, &[with(queued(10)), queued(10)], 1);
-    assert!(end.sites[1].unwrap().p50 < secs(21.0), "{end:?}");
+    assert!(end.sites[1].unwrap().expected < secs(21.0), "{end:?}");
     // Running hooks always have some time left.
     let late = all(&known, &[with(at(10, Stage::RunningHooks(secs(59.9))))], 1);
-    assert!(late.p50 >= MIN_REMAINING, "{late:?}");
+    assert!(late.expected >= MIN_REMAINING, "{late:?}");
 }
 
 #[test]
@@ -252,8 +244,8 @@ fn volumes_take_time_by_their_bytes_and_files_and_share_the_movers() {
         (vec![with(vec![fill(gib, 1, None); 3])], 60.0),
         (vec![with(vec![fill(gib, 1, Some(secs(20.0)))])], 10.0),
     ] {
-        let p50 = all(&known, &pending, 4).p50.as_secs_f64();
-        assert!((p50 - expected).abs() < expected * 0.03, "{pending:?}: {p50}");
+        let seconds = all(&known, &pending, 4).expected.as_secs_f64();
+        assert!((seconds - expected).abs() < expected * 0.03, "{pending:?}: {seconds}");
     }
 }
 
@@ -262,7 +254,7 @@ fn an_estimate_counts_down_until_the_next_one() {
     let made: Time = serde_json::from_str("\"2026-11-23T07:00:00Z\"").unwrap();
     let estimate = estimate(&known(vec![sample(10, 1.0, 0.0, 0.0)]), &[queued(10)], 1).unwrap();
     let estimate = Estimate { made: Some(made), ..estimate };
-    let left = Remaining { p50: secs(30.0), p90: secs(40.0) };
+    let left = Remaining { expected: secs(30.0), latest: secs(40.0) };
     for (after, expected) in [(0, (30, 40)), (20, (30, 40)), (38, (43, 43))] {
         let eta = estimate.eta(left, None, made.plus_seconds(after));
         assert_eq!((eta.expected.seconds_since(made), eta.no_later.seconds_since(made)), expected);
@@ -278,18 +270,19 @@ fn gives_no_end_time_until_hooks_were_measured() {
     assert_eq!(all, None);
     // Sites without hooks, and the earlier stages, still have an estimate.
     assert_eq!(sites.iter().map(Option::is_some).collect::<Vec<_>>(), [false, false, true]);
-    assert!((ready.unwrap().p50.as_secs_f64() - 8.0).abs() < 1.0, "{ready:?}");
+    assert!((ready.unwrap().expected.as_secs_f64() - 8.0).abs() < 1.0, "{ready:?}");
 }
 
 #[test]
 fn updates_the_eta_when_it_moves_by_a_tenth() {
     let then: Time = serde_json::from_str("\"2026-11-23T07:00:00Z\"").unwrap();
-    let left = |p50: f64, p90: f64| Remaining { p50: secs(p50), p90: secs(p90) };
+    let left =
+        |seconds: f64, limit: f64| Remaining { expected: secs(seconds), latest: secs(limit) };
     let published = Eta::of(left(100.0, 150.0), None, then);
-    let again = |after: i64, p50, p90| {
+    let again = |after: i64, seconds, limit| {
         let now = then.plus_seconds(after);
-        let eta = Eta::of(left(p50, p90), Some(published), now);
-        assert!(eta == published || eta.expected == now.plus_seconds(p50 as i64));
+        let eta = Eta::of(left(seconds, limit), Some(published), now);
+        assert!(eta == published || eta.expected == now.plus_seconds(seconds as i64));
         eta != published
     };
     // The ETA stays the same while time passes as expected.
@@ -298,85 +291,4 @@ fn updates_the_eta_when_it_moves_by_a_tenth() {
     assert!(again(50, 60.0, 100.0));
     assert!(again(50, 50.0, 150.0));
     assert!(again(100, 10.0, 50.0));
-}
-
-/// Errors of finished runs correct what the model omits.
-#[test]
-fn corrects_consistent_underestimates() {
-    let alike = known(vec![sample(10, 8.0, 0.0, 2.0)]);
-    let wrong = Measurements { errors: vec![2.0; 20], ..alike.clone() };
-    let (right, longer) = (end(&alike, &[queued(40)], 1), end(&wrong, &[queued(40)], 1));
-    assert!((longer.model.as_secs_f64() / right.model.as_secs_f64() - 1.0).abs() < 0.02);
-    let (right, longer) = (right.all.unwrap(), longer.all.unwrap());
-    let factor = longer.p50.as_secs_f64() / right.p50.as_secs_f64();
-    assert!((1.8..2.0).contains(&factor), "{factor}");
-    let width = longer.p90.as_secs_f64() / longer.p50.as_secs_f64();
-    assert!(width < 1.2, "identical errors must give a narrow spread: {width}");
-}
-
-/// If runs vary less than the sites within a run, the variation between runs sets the spread.
-#[test]
-fn takes_the_spread_from_past_errors() {
-    let mut random = Rng::with_seed(3);
-    let took = (0..30).map(|_| (0.8 * normal(random.f64())).exp());
-    let unlike = known(took.map(|seconds| sample(10, seconds, 0.0, 0.0)).collect());
-    let width = |errors: Vec<f64>| {
-        let all = all(&Measurements { errors, ..unlike.clone() }, &vec![queued(100); 3], 3);
-        all.p90.as_secs_f64() / all.p50.as_secs_f64()
-    };
-    let (first, alike) = (width(vec![]), width([1.05, 0.95].repeat(10)));
-    assert!(first > 1.6, "{first}");
-    assert!((1.05..1.1).contains(&alike), "{alike}");
-    // If runs vary more, the spread widens to match.
-    let scattered = width([4.0, 0.25].repeat(10));
-    assert!(scattered > 4.0, "{scattered}");
-}
-
-/// Simulates runs of 100 sites of very different sizes, on an API server of varying speed. About
-/// 90% of the runs must end before the p90, and about half before the p50.
-#[test]
-#[ignore = "cargo test-all workflows"]
-fn the_p90_holds_in_nine_of_ten_runs() {
-    let mut random = Rng::with_seed(7);
-    let mut errors = vec![];
-    let (mut held, mut half, mut runs) = (0, 0, 0);
-    for run in 0..400 {
-        let day = (0.2 * normal(random.f64())).exp();
-        let sizes: Vec<u64> =
-            (0..100).map(|_| (20.0 * normal(random.f64()).exp()) as u64 + 1).collect();
-        let done: Vec<Sample> = sizes
-            .iter()
-            .map(|n| {
-                let noise = (0.3 * normal(random.f64())).exp();
-                let n_f = *n as f64;
-                sample(*n, n_f * 0.1 * noise, random.f64() * 5.0, n_f * 0.02)
-            })
-            .collect();
-        let known = Measurements { errors: errors.clone(), ..known(done[..30].to_vec()) };
-        let pending: Vec<Pending> = sizes[30..].iter().map(|n| queued(*n)).collect();
-        let End { all, model, .. } = end(&known, &pending, 8);
-        let expected = all.unwrap();
-        // The actual duration: the same queue with the real site durations, times the speed of the
-        // day.
-        let truth = actual_duration(&done[30..], 8) * day;
-        errors.push(truth / model.as_secs_f64());
-        if run >= 20 {
-            runs += 1;
-            held += u32::from(truth <= expected.p90.as_secs_f64());
-            half += u32::from(truth <= expected.p50.as_secs_f64());
-        }
-    }
-    let (held, half) = (f64::from(held) / f64::from(runs), f64::from(half) / f64::from(runs));
-    assert!((0.85..=0.95).contains(&held), "p90 held in {held}");
-    assert!((0.4..=0.65).contains(&half), "p50 held in {half}");
-}
-
-fn actual_duration(sites: &[Sample], slots: usize) -> f64 {
-    let (mut free, mut end) = (vec![0.0; slots], 0.0_f64);
-    for site in sites {
-        free.sort_by(f64::total_cmp);
-        free[0] += (site.create + site.verify).as_secs_f64();
-        end = end.max(free[0] + site.ready.unwrap().as_secs_f64());
-    }
-    end
 }

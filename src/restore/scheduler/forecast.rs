@@ -24,13 +24,8 @@ const MAX_RUNS: usize = 20;
 /// Without earlier runs, there is no estimate until the finished sites have one in this many objects.
 const FIRST_SHARE: u64 = 3;
 const MAX_STORED_SITES: usize = 200;
-/// The minimum interval between estimates.
-const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// Wait this multiple of the time that the last estimate took, because estimating thousands of
-/// sites is slow.
-const THROTTLE_FACTOR: u32 = 100;
-/// The maximum interval between estimates.
-const MAX_INTERVAL: Duration = Duration::from_secs(20);
+/// The interval between estimates.
+const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between ETA updates of one Site.
 const ETA_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of Sites that get a new ETA per round, because each is an API write.
@@ -43,11 +38,8 @@ const MIN_CHECKED_DURATION: Duration = Duration::from_secs(6);
 #[derive(Debug)]
 pub struct Forecast {
     drill: bool,
-    /// The measurements. Those of this run and the errors are as of the latest estimate.
+    /// The measurements. Those of this run are as of the latest estimate.
     measurements: Measurements,
-    /// The ratios of actual to modelled time in runs of this kind, by percentage of restored
-    /// objects.
-    errors: Vec<(u8, f64)>,
     next: Option<Instant>,
     latest: Option<Arc<Estimate>>,
     names: Vec<String>,
@@ -62,7 +54,6 @@ struct Checkpoint {
     at_percent: u8,
     at: Instant,
     left: Remaining,
-    model: Duration,
     earlier: usize,
 }
 
@@ -102,14 +93,6 @@ impl Forecast {
         let sites = |run: &RunTimings| -> Vec<Sample> {
             run.sites.iter().map(|site| of(run, site)).collect()
         };
-        // Drills do not wait for workloads, so their errors do not apply to restores.
-        let similar = runs.iter().filter(|run| run.drill == drill).flat_map(|run| &run.estimates);
-        let similar = similar.filter(|estimate| estimate.earlier_sites > 0);
-        let ratio = |estimate: &CheckedEstimate| {
-            let ratio =
-                estimate.actual_milliseconds as f64 / estimate.model_milliseconds.max(1) as f64;
-            (estimate.at_percent, ratio)
-        };
         let fill = |it: &FillTiming| FillSample {
             work: it.work,
             duration: Duration::from_millis(it.milliseconds),
@@ -122,7 +105,6 @@ impl Forecast {
                 ready_timeout: (!drill).then_some(WAIT_TIMEOUT),
                 ..Measurements::default()
             },
-            errors: similar.map(ratio).collect(),
             next: None,
             latest: None,
             names: vec![],
@@ -183,24 +165,13 @@ impl Forecast {
         {
             self.measurements.this_run.clear();
         }
-        self.measurements.errors = self.errors_at(percent);
         let made = Some(chrono::Utc::now().into());
         self.latest = estimate(&self.measurements, &pending, slots)
             .map(|it| Arc::new(Estimate { made, ..it }));
         self.names = open.into_iter().map(|(job, _)| job.name.clone()).collect();
         self.indices = self.names.iter().cloned().zip(0..).collect();
         self.save_checkpoint(percent);
-        self.next = Some(
-            Instant::now()
-                + (THROTTLE_FACTOR * started.elapsed()).clamp(MIN_INTERVAL, MAX_INTERVAL),
-        );
-    }
-
-    /// Returns the model's errors in similar runs, at about this percentage of restored objects.
-    fn errors_at(&self, percent: i64) -> Vec<f64> {
-        let nearest = CHECKPOINTS.into_iter().min_by_key(|at| (i64::from(*at) - percent).abs());
-        let all = self.errors.iter().filter(|(at, _)| Some(*at) == nearest);
-        all.map(|(_, error)| *error).collect()
+        self.next = Some(started + INTERVAL);
     }
 
     /// Saves the estimate for later comparison, if the progress has reached a new checkpoint.
@@ -213,14 +184,7 @@ impl Forecast {
         if let Some(at_percent) = reached
             && self.checkpoints.iter().all(|noted| noted.at_percent < at_percent)
         {
-            let model = end.model;
-            self.checkpoints.push(Checkpoint {
-                at_percent,
-                at: Instant::now(),
-                left,
-                model,
-                earlier,
-            });
+            self.checkpoints.push(Checkpoint { at_percent, at: Instant::now(), left, earlier });
         }
     }
 
@@ -316,13 +280,13 @@ impl Forecast {
             hooks_milliseconds: sample.hooks.map(milliseconds),
         });
         let estimates =
-            self.checkpoints.iter().map(|Checkpoint { at_percent, at, left, model, earlier }| {
+            self.checkpoints.iter().map(|Checkpoint { at_percent, at, left, earlier }| {
                 CheckedEstimate {
                     at_percent: *at_percent,
                     earlier_sites: u64::try_from(*earlier).unwrap_or(u64::MAX),
-                    model_milliseconds: milliseconds(*model),
-                    expected_milliseconds: milliseconds(left.p50),
-                    no_later_milliseconds: milliseconds(left.p90),
+                    model_milliseconds: milliseconds(left.expected),
+                    expected_milliseconds: milliseconds(left.expected),
+                    no_later_milliseconds: milliseconds(left.latest),
                     actual_milliseconds: milliseconds(at.elapsed()),
                 }
             });

@@ -34,30 +34,18 @@ fn restore() -> Restore {
 
 fn run(seconds: u64, drill: bool) -> RunTimings {
     serde_json::from_value(json!({
-        "format": FORMAT, "restore": "r", "restoreUid": "u", "drill": drill,
-        "startTime": "2026-11-22T10:00:00Z", "parallelism": 16,
-        "sites": [{ "objects": 10, "createMilliseconds": seconds * 1000,
-                    "readyMilliseconds": 0, "verifyMilliseconds": 0 }],
-        "estimates": [
-            { "atPercent": 0, "earlierSites": 30, "modelMilliseconds": 100_000, "expectedMilliseconds": 110_000, "noLaterMilliseconds": 150_000,
-              "actualMilliseconds": 120_000 },
-            { "atPercent": 10, "earlierSites": 30, "modelMilliseconds": 100_000, "expectedMilliseconds": 110_000, "noLaterMilliseconds": 150_000,
-              "actualMilliseconds": 120_000 },
-            { "atPercent": 90, "earlierSites": 30, "modelMilliseconds": 10_000, "expectedMilliseconds": 10_000, "noLaterMilliseconds": 15_000,
-              "actualMilliseconds": 90_000 },
-            // This estimate had no earlier samples, so its error does not apply to estimates that
-            // do.
-            { "atPercent": 90, "modelMilliseconds": 10_000, "expectedMilliseconds": 10_000, "noLaterMilliseconds": 15_000,
-              "actualMilliseconds": 1_000 },
-        ],
+    "format": FORMAT, "restore": "r", "restoreUid": "u", "drill": drill,
+    "startTime": "2026-11-22T10:00:00Z", "parallelism": 16,
+    "sites": [{ "objects": 10, "createMilliseconds": seconds * 1000,
+                "readyMilliseconds": 0, "verifyMilliseconds": 0 }],
     }))
     .unwrap()
 }
 
-fn p50(forecast: &Forecast) -> Option<u64> {
+fn seconds(forecast: &Forecast) -> Option<u64> {
     let latest = forecast.latest()?;
     let End { all, .. } = latest.end.as_ref()?;
-    Some((*all)?.p50.as_secs())
+    Some((*all)?.expected.as_secs())
 }
 
 /// With earlier runs in the store, an estimate exists from the start. It adapts once sites finish.
@@ -70,12 +58,8 @@ fn starts_from_earlier_runs_and_adapts_to_this_one() {
     assert_eq!(nothing.latest(), None);
 
     let mut forecast = Forecast::from(&[run(20, false)], false);
-    assert_eq!(forecast.errors_at(10), [1.2]);
-    assert_eq!(forecast.errors_at(80), [9.0]);
-    let drills = Forecast::from(&[run(20, true)], false);
-    assert!(drills.errors.is_empty(), "drill errors must not apply to restores: {drills:?}");
     forecast.refresh(&jobs, &sites, &stages, 1);
-    assert!(p50(&forecast).unwrap().abs_diff(66) < 3, "past errors add a tenth: {forecast:?}");
+    assert_eq!(seconds(&forecast), Some(60));
 
     let done = SiteProgress {
         durations: Some(took(100)),
@@ -84,10 +68,9 @@ fn starts_from_earlier_runs_and_adapts_to_this_one() {
     };
     sites.insert("a".into(), done);
     forecast.refresh(&jobs, &sites, &stages, 1);
-    assert!(p50(&forecast).unwrap().abs_diff(66) < 3, "the refresh is throttled");
+    assert_eq!(seconds(&forecast), Some(60), "the refresh is throttled");
     forecast.force_refresh(&jobs, &sites, &stages, 1);
-    let now = p50(&forecast).unwrap();
-    assert!((45..=200).contains(&now), "two sites of 20 s or 100 s each: {now}");
+    assert_eq!(seconds(&forecast), Some(120), "two sites, at the mean of 20 s and 100 s");
 }
 
 /// The first sites to finish are the quick ones, so they are no basis for the others.
@@ -104,7 +87,7 @@ fn the_first_restore_has_no_estimate_until_a_third_of_its_objects_are_finished()
         };
         sites.insert(number.to_string(), done);
         forecast.force_refresh(&jobs, &sites, &Stages::default(), 1);
-        assert_eq!(p50(&forecast).is_some(), has_estimate, "{number}");
+        assert_eq!(seconds(&forecast).is_some(), has_estimate, "{number}");
     }
 }
 
@@ -187,7 +170,6 @@ fn estimates_running_hooks_from_earlier_restores() {
     let with_hooks = |seconds: u64, drill| {
         let mut run = run(0, drill);
         run.sites[0].hooks_milliseconds = Some(seconds * 1000);
-        run.estimates.clear();
         run
     };
     let (mut sites, stages) = (SitesProgress::new(), Stages::default());
@@ -196,12 +178,12 @@ fn estimates_running_hooks_from_earlier_restores() {
     stages.set("a", SiteStage::RunningHooks);
     let mut forecast = Forecast::from(&[with_hooks(300, false), with_hooks(3, true)], false);
     forecast.refresh(&jobs, &sites, &stages, 1);
-    assert!(p50(&forecast).unwrap().abs_diff(300) < 10, "{forecast:?}");
+    assert!(seconds(&forecast).unwrap().abs_diff(300) < 10, "{forecast:?}");
     // Drills run different hooks, and old records have no hook timings.
     for runs in [vec![with_hooks(3, true)], vec![run(20, false)]] {
         let mut forecast = Forecast::from(&runs, false);
         forecast.refresh(&jobs, &sites, &stages, 1);
-        assert!(forecast.latest().is_some() && p50(&forecast).is_none(), "{forecast:?}");
+        assert!(forecast.latest().is_some() && seconds(&forecast).is_none(), "{forecast:?}");
         let now: Time = serde_json::from_value(json!("2026-11-23T07:00:00Z")).unwrap();
         assert_eq!(
             (forecast.initial_etas(&["a"], now), forecast.changed_etas(&sites, now)),

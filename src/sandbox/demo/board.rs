@@ -45,7 +45,7 @@ impl Board {
         let counts = status.sites.clone().unwrap_or_default();
         let expected = match (status.estimated_completion_time, status.no_later_than_time) {
             (Some(expected), Some(latest)) => {
-                format!("{} (p90: {})", self.after(expected), self.after(latest))
+                format!("{} (at most {})", self.after(expected), self.after(latest))
             }
             _ if status.completion_time.is_some() => "done".to_owned(),
             _ => "no estimate yet".to_owned(),

@@ -58,11 +58,10 @@ pub struct FillTiming {
 pub struct CheckedEstimate {
     /// The percentage of objects that had been restored at the time of the estimate.
     pub at_percent: u8,
-    /// The number of sites from earlier runs that the estimate was based on. If it is zero, the
-    /// error does not predict that of estimates with history.
+    /// The number of sites from earlier runs that the estimate was based on.
     #[serde(default)]
     pub earlier_sites: u64,
-    /// The model's estimate before it was corrected with earlier runs.
+    /// Equal to the expected time, unless the operator has corrected that with the errors of earlier runs.
     pub model_milliseconds: u64,
     pub expected_milliseconds: u64,
     pub no_later_milliseconds: u64,
