@@ -14,6 +14,7 @@ mod legal_hold;
 mod long_history;
 mod on_change;
 mod pull_requests;
+mod readme;
 mod release;
 mod repair;
 mod starting;
