@@ -215,7 +215,7 @@ async fn requests_approves_and_restores_from_the_command_line() {
     stage.alice.wait_until("dreq two", "held", |live| !live["status"]["retention"].is_null());
     bob.expect_run(&["status"], 0, &["two: Held", "2 Sites", "until"]);
     bob.expect_run(&["explain", "site-1"], 0, &["Site acme-1: PendingDeletion", "What to do"]);
-    alice.expect_run(&["cancel", "two"], 0, &["deletionrequest/two", "2 Sites released"]);
+    alice.expect_run(&["cancel", "two"], 0, &["deletionrequest/two", "2 Sites back in service"]);
     bob.expect_run(&approve, 1, &["DeletionRequest two", "ended"]);
     let watched = watched.output();
     for fragment in ["No open", "two: AwaitingApproval", "two: Held"] {

@@ -8,9 +8,9 @@ Reprieve backs up and restores custom resources of any kind. It has further rule
 
 | Column | Meaning |
 |---|---|
-| Stop | Makes the controller stop the Pods. The hold of a deletion sets it. If the row counts ready Pods, so does a rollback or an undo that replaces a PVC of the object. Any other Pod on a PVC is stopped by a [fence](recovery.md#the-fence). |
+| Stop | Makes the controller stop the Pods. The hold of a deletion sets it. If the row counts ready Pods, so does a rollback or an undo that replaces a PVC of the object. Any other Pod on a PVC is stopped by a [fence](rollback.md#the-fence). |
 | Pause | Makes the controller ignore the object. A restore or an undo sets it until the object has its status and its dependents. A fence sets it too, unless the row counts ready Pods. |
-| State | Names the fields that describe the data on the volumes, and [go back only with them](recovery.md#state-moves-with-its-volumes). |
+| State | Names the fields that describe the data on the volumes, and [go back only with them](rollback.md#state-moves-with-its-volumes). |
 | Keep | Makes the controller keep data that it would delete with the object. The hold of a deletion sets it. |
 | Ready or finished | Says how many ready Pods the object needs, or how an object that runs once reports its end. A finished object does not run again. |
 | Real controller | Names the version against which Reprieve's tests run the row. **The tests do not run the controllers of the other rows**, so try a recovery before you rely on one. |

@@ -99,7 +99,7 @@ pub(super) fn report_release(input: &GateInput<'_>, status: &mut DeletionRequest
     if started.is_empty() {
         return status.conditions.unset(ConditionType::Quarantined);
     }
-    let message = format!("the release starts {}", listed(&started, MAX_LISTED));
+    let message = format!("the end of the hold starts {}", listed(&started, MAX_LISTED));
     set(input, status, ConditionStatus::False, Reason::WorkloadsStarted, message);
 }
 

@@ -127,8 +127,9 @@ pub(super) fn release(
             effects.extend(edits);
             remaining += 1;
         } else if let Some(why) = unread {
-            stalled = stalled
-                .or(Some(format!("the external resources of {entity} cannot be released: {why}")));
+            stalled = stalled.or(Some(format!(
+                "the hold on the external resources of {entity} cannot be ended: {why}"
+            )));
             remaining += 1;
         } else if live.is_marked(&uid) {
             effects.push(Effect::Release(target(live)));
@@ -167,7 +168,7 @@ pub(super) fn release(
             format!("{} already deleted (use a Restore for recovery)", counted(p.purged, kind))
         };
         let released = counted(p.released, kind);
-        let message = format!("{}; {released} released, {tail}", ending.message);
+        let message = format!("{}; {released} back in service, {tail}", ending.message);
         // `Refused` implies that nothing was deleted.
         let state =
             if p.purged == 0 && partly.is_none() { ending.state } else { RequestState::Cancelled };
@@ -224,7 +225,7 @@ fn unreachable_app_message(entity: &PlanEntity) -> String {
     let namespace = entity.namespaces.first().map_or("", |namespace| &namespace.name);
     let site = entity.site.as_ref().map_or("", |site| &site.name);
     format!(
-        "{entity} cannot be released because its namespace no longer belongs to a Site; adopt the \
+        "the hold of {entity} cannot be ended because its namespace no longer belongs to a Site; adopt the \
          namespace again: kubectl annotate namespace {namespace} {}={site}",
         names::ANNOTATION_ADOPT
     )

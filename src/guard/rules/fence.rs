@@ -30,7 +30,7 @@ pub(super) fn fence() -> GuardPolicy {
             ),
         ],
         checks: &[Check {
-            what: "CREATE of a [fenced](recovery.md#the-fence) PVC, or of a Pod that mounts one",
+            what: "CREATE of a [fenced](rollback.md#the-fence) PVC, or of a Pod that mounts one",
             who: "the operator for the PVC, and nobody for the Pod",
             allow: "variables.isOperator && !variables.isPod || size(variables.fences) == 0",
             message: "a Restore or a DeletionRequest has fenced the PVC",

@@ -76,11 +76,15 @@ fn consent(report: &DryRunReport) -> String {
 /// Returns the first line of a plan.
 pub fn impact(interrupted: i64, reduced: i64) -> String {
     let tenants = |count| counted::<i64>(count, "serving tenant");
-    format!(
-        "This plan stops or restarts {}, and takes objects from {}.\n",
-        tenants(interrupted),
-        tenants(reduced)
-    )
+    match (interrupted, reduced) {
+        (0, 0) => "This plan interrupts no serving tenant.\n".to_owned(),
+        (_, 0) => format!("This plan interrupts {}.\n", tenants(interrupted)),
+        (0, _) => format!("This plan removes objects from {}.\n", tenants(reduced)),
+        _ => format!(
+            "This plan interrupts {}, and removes objects from {reduced}.\n",
+            tenants(interrupted)
+        ),
+    }
 }
 
 /// Lists the failures and the notices in full.

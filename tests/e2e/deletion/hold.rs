@@ -331,7 +331,7 @@ async fn held_and_cancelled(stage: &TestCluster) {
     snapshot.expect_untouched(&stage.snapshot("acme").await, "held");
 
     let live = stage.cancel("held");
-    expect_condition(&live, "Succeeded", &["False CancelledByUser", "1 Site released"]);
+    expect_condition(&live, "Succeeded", &["False CancelledByUser", "1 Site back in service"]);
     expect_user_fields(stage, &before, "I7: cancelled");
     snapshot.expect_untouched(&stage.snapshot("acme").await, "I7: cancelled");
     let owned =

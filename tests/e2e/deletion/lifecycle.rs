@@ -340,7 +340,7 @@ async fn hold_and_cancel(stage: &TestCluster) {
         before.expect_untouched(&now, "while held");
     }
     let live = stage.cancel("undone");
-    expect_condition(&live, "Succeeded", &["False CancelledByUser", "2 Sites released"]);
+    expect_condition(&live, "Succeeded", &["False CancelledByUser", "2 Sites back in service"]);
     for site in ["acme", "bolt"] {
         stage.admin.wait_until(&format!("site {site}"), "state Active", |live| {
             live["status"]["state"] == "Active" && live["status"]["deletion"].is_null()
@@ -591,7 +591,7 @@ async fn cancel_in_the_middle(stage: &TestCluster) {
     stage.approve("halfway");
     let purging = stage.until_namespace_terminating(&all).await;
     let live = stage.cancel("halfway");
-    expect_condition(&live, "Succeeded", &["False CancelledByUser", "2 Sites released"]);
+    expect_condition(&live, "Succeeded", &["False CancelledByUser", "2 Sites back in service"]);
     let progress = &live["status"]["progress"];
     assert_eq!(*progress, json!({"total": 3, "purged": 1, "released": 2}), "progress");
     for what in ["site", "namespace"] {

@@ -195,7 +195,7 @@ async fn cancelled_within_a_wave(stage: &TestCluster, before: &BTreeMap<usize, S
     expect_condition(
         &live,
         "Succeeded",
-        &["False CancelledByUser", "16 Sites released", "4 Sites"],
+        &["False CancelledByUser", "16 Sites back in service", "4 Sites"],
     );
     let entities = live["status"]["plan"]["entities"].as_array().cloned().unwrap_or_default();
     for (entity, n) in entities.iter().zip(1..) {

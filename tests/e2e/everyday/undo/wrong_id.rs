@@ -138,7 +138,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     assert!(harmless.iter().all(|it| passed.contains(it)), "{harmless:?}");
 
     let (_, plan) = office.typed(&format!("{period} --changes --remove-added --dry-run"));
-    assert!(plan.contains("This plan stops or restarts"), "{plan}");
+    assert!(plan.contains("This plan "), "{plan}");
     office.run("oncall", "restore all --yes", 3, &["nothing was changed"]);
     assert_eq!((SITES.map(|it| office.disks_in_service(it)), office.manifests()), (disks, start));
 }
@@ -151,12 +151,7 @@ async fn the_undo_of_an_onboarding_needs_consent_and_other_sites_proceed() {
     let preview = undo_all(&office.entries_of("pipeline"));
 
     let plan = office.run("oncall", &format!("{preview} --remove-added --dry-run"), 0, &[]);
-    assert!(
-        plan.starts_with(
-            "This plan stops or restarts 0 serving tenants, and takes objects from 1 "
-        ),
-        "{plan}"
-    );
+    assert!(plan.starts_with("This plan removes objects from 1 "), "{plan}");
 
     let both = format!(
         "{onboarding} {} --exclude=deployment/bolt/shop --exclude=service/bolt/shop",
