@@ -3,6 +3,7 @@
 //!
 //! `cargo bench --bench growth -- --sites 100,1000,10000 --json growth.json`
 
+mod commands;
 #[path = "../common/mod.rs"]
 mod common;
 mod meter;
@@ -53,6 +54,9 @@ struct Args {
     /// Instead, give each Site a Pod and a Service, and measure the verdicts on tenants.
     #[arg(long)]
     serving: bool,
+    /// After the first backup, time the commands of the plugin, and stop.
+    #[arg(long)]
+    commands: bool,
     /// Stop after measuring the backups.
     #[arg(long)]
     backups_only: bool,
@@ -189,6 +193,9 @@ impl Bench {
         let meter = Meter::start(&sandbox, Some(&operator))?;
         back_up(&client, sites).await?;
         self.record(meter.stop("backup", sites, &operator)?)?;
+        if self.args.commands {
+            return commands::time_all(&sandbox, sites).await;
+        }
         self.nightly_backup(&sandbox, &operator, sites).await?;
         if self.args.writes {
             let meter = Meter::start(&sandbox, Some(&operator))?;
