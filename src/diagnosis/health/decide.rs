@@ -123,6 +123,35 @@ pub fn needs_backups(facts: &Facts<'_>, first: &Verdict) -> bool {
         || first.serving.state == HealthState::Down && first.suspects.is_empty()
 }
 
+/// A backup that a verdict may name. The store is read from the newest backup to that one.
+pub enum Wanted<'a> {
+    Newest,
+    WithWorkloads,
+    Held(&'a str),
+}
+
+impl Wanted<'_> {
+    pub fn matches(&self, backup: &CatalogueEntry) -> bool {
+        match self {
+            Self::Newest => backup.safety.is_none(),
+
+            Self::WithWorkloads => has_workloads(backup),
+            Self::Held(name) => backup.backup == *name,
+        }
+    }
+}
+
+pub fn wanted_backups<'a>(facts: &Facts<'a>) -> Vec<Wanted<'a>> {
+    let is_emptied =
+        first_problem(facts).is_some_and(|it| it.symptom == Symptom::Lost(Reach::Workload));
+    let held = held_for(facts.site, Reason::VolumeLost).map(|it| Wanted::Held(&it.name));
+    held.chain(is_emptied.then_some(Wanted::WithWorkloads)).chain([Wanted::Newest]).collect()
+}
+
+fn first_problem<'a>(facts: &Facts<'a>) -> Option<&'a Problem> {
+    facts.survey.harms().next().or(facts.survey.outages().next())
+}
+
 /// While Reprieve itself works on a Site, its workloads say nothing.
 fn of_operation(facts: &Facts<'_>) -> Option<(HealthState, String, Option<NextStep>)> {
     let site = facts.site;
@@ -178,7 +207,7 @@ fn without_damage(facts: &Facts<'_>) -> (HealthState, &'static str) {
 /// Says that nothing fits, and where to look instead.
 fn without_entry(facts: &Facts<'_>) -> Option<NextStep> {
     let id = &facts.site.spec.id;
-    let problem = facts.survey.harms().next().or(facts.survey.outages().next())?;
+    let problem = first_problem(facts)?;
     if facts.is_unread {
         return Some(next_step("once its journal can be read", &Command::Timeline { id }));
     }

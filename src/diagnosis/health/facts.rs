@@ -26,7 +26,7 @@ pub struct Facts<'a> {
     pub parts: &'a [(&'a Entry, &'a Part)],
     /// It is read only if [`Self::needs_tenant`].
     pub tenant: &'a Tenant,
-    /// Oldest first. They are read only if no entry explains a loss or an outage.
+    /// The recent ones, oldest first. They are read only if no entry explains a loss or an outage.
     pub backups: &'a [CatalogueEntry],
     pub refusals: &'a Refusals,
     /// When its new state was first seen, if that is being confirmed.

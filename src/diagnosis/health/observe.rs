@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use kube::ResourceExt;
 
-use super::decide::{Verdict, has_workloads, needs_backups, verdict};
+use super::decide::{Verdict, has_workloads, needs_backups, verdict, wanted_backups};
 use super::facts::{Facts, has_symptom, may_be_emptied};
 use crate::cluster::Context;
 use crate::diagnosis::timeline::describe::Refusals;
@@ -18,7 +18,7 @@ use crate::restore::gate::observe::tenants;
 use crate::restore::serving::facts::Survey;
 use crate::restore::serving::memory::recall;
 use crate::restore::undo::fleet::Undo;
-use crate::store::CatalogueEntry;
+use crate::store::{CatalogueEntry, Store, StoreError};
 
 /// The workloads of this many Sites are in memory together.
 const MAX_SITES: usize = 1000;
@@ -121,7 +121,7 @@ pub async fn judge(
                 is_emptied || needs_backups(&facts, &result) && catalogues < MAX_CATALOGUES;
             if let Some(undo) = undo.filter(|_| is_needed) {
                 catalogues += 1;
-                let backups = &undo.backups_of(site).await.unwrap_or_default();
+                let backups = &recent_backups(undo.store, &facts).await.unwrap_or_default();
                 let mut survey = facts.survey.clone();
                 if is_emptied
                     && CatalogueEntry::newest(backups.iter(), None).is_some_and(has_workloads)
@@ -137,4 +137,18 @@ pub async fn judge(
     let in_trouble = judged.verdicts.iter().filter(|it| it.1.serving.state.is_trouble());
     in_trouble.for_each(|(site, _)| ctx.journal.keep_flag(site));
     judged
+}
+
+/// An outage is judged again and again, so the length of a Site's history must not count.
+async fn recent_backups(
+    store: &Store,
+    facts: &Facts<'_>,
+) -> Result<Vec<CatalogueEntry>, StoreError> {
+    let mut catalogue = store.site_catalogue(&facts.site.spec.id).await?;
+    for wanted in wanted_backups(facts) {
+        catalogue.newest(|it| it.belongs_to(facts.site) && wanted.matches(it)).await?;
+    }
+    let mut read = catalogue.into_read();
+    read.retain(|it| it.belongs_to(facts.site));
+    Ok(read)
 }

@@ -289,14 +289,8 @@ impl<'a> Undo<'a> {
     }
 
     pub async fn backups_of(&self, site: &Site) -> Result<Vec<CatalogueEntry>, SourceError> {
-        let restored =
-            site.status.as_ref().and_then(|it| it.last_restore.as_ref()?.backup.as_ref());
         let mut all = self.store.backups_of(&site.spec.id).await.map_err(|it| store_error(&it))?;
-        all.retain(|it| {
-            site.metadata.uid.as_ref() == Some(&it.site.uid)
-                || restored.is_some_and(|of| of.location == it.location)
-        });
-        all.retain(|it| site.history().owns(it.time));
+        all.retain(|it| it.belongs_to(site));
         Ok(all)
     }
 

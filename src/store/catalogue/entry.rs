@@ -11,7 +11,8 @@ use super::tiers::{Candidate, Tier, Tiers};
 use crate::cluster::objects::disks::sets::ClaimSet;
 use crate::cluster::objects::exclusions;
 use crate::kinds::{
-    BackupPurpose, ChangedObjects, Command, KeepBackups, PlanBackup, ReadVersions, Tenant, Time,
+    BackupPurpose, ChangedObjects, Command, KeepBackups, PlanBackup, ReadVersions, Site, Tenant,
+    Time,
 };
 use crate::store::archive::format::Identity;
 
@@ -261,6 +262,15 @@ impl CatalogueEntry {
         let mut early = entries.rev().filter(|it| at.is_none_or(|at| it.time <= at));
         let wanted = early.clone().find(|it| it.safety.is_none() || at == Some(it.time));
         wanted.or_else(|| early.find(|it| it.safety == Some(Safety::Site)))
+    }
+
+    /// Whether this Site object took it or was restored from it, and not an earlier tenant with its ID.
+    pub fn belongs_to(&self, site: &Site) -> bool {
+        let restored =
+            site.status.as_ref().and_then(|it| it.last_restore.as_ref()?.backup.as_ref());
+        let is_known = site.metadata.uid.as_ref() == Some(&self.site.uid)
+            || restored.is_some_and(|of| of.location == self.location);
+        is_known && site.history().owns(self.time)
     }
 
     /// Makes this a candidate for the daily, weekly and monthly backup. One for a deletion has its own retention.

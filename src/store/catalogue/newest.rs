@@ -76,6 +76,11 @@ impl SiteCatalogue {
         Ok(self.read.entries)
     }
 
+    /// Returns the backups that the searches have read, oldest first. They lack none that is newer than an answer.
+    pub fn into_read(self) -> Vec<CatalogueEntry> {
+        Listing::of(self.read.entries, self.read.refused).log_rejected()
+    }
+
     /// Returns why the entries that were needed so far could not be read.
     pub fn refused(&self) -> &[StoreError] {
         &self.read.refused

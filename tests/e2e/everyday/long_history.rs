@@ -21,12 +21,23 @@ async fn a_recovery_a_typo_and_a_backup_open_no_old_catalogue_entry() {
     std::thread::sleep(std::time::Duration::from_secs(2));
     back_up();
 
-    delete_namespaces(&office, &["acme"]);
-
     let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
     for entry in old.iter().filter(|file| file.extension().is_some_and(|it| it == "json")) {
         inotify::add_watch(&events, entry, WatchFlags::OPEN).unwrap();
     }
+    let has_opened = || rustix::io::read(&events, &mut [0; 4096]).is_ok();
+
+    // No entry explains this outage, so its verdict asks the backups.
+    office.kubectl("taint nodes --all closed:NoSchedule");
+    office.kubectl("delete pods --all -n acme");
+    office
+        .admin
+        .wait_until("site acme", "an outage", |it| it["status"]["serving"]["state"] == "Down");
+    assert!(!has_opened(), "the verdict");
+    office.kubectl("taint nodes --all closed-");
+
+    delete_namespaces(&office, &["acme"]);
+
     for (command, code, fragment, needs_old_entries) in [
         ("restore all --yes", 0, "1 of 1", false),
         ("restore site stie-1 --yes", 3, "no verified backup", false),
@@ -35,7 +46,6 @@ async fn a_recovery_a_typo_and_a_backup_open_no_old_catalogue_entry() {
         ("backup ls acme", 0, "Monthly", true),
     ] {
         office.run("oncall", command, code, &[fragment]);
-        let has_opened = rustix::io::read(&events, &mut [0; 4096]).is_ok();
-        assert_eq!(has_opened, needs_old_entries, "{command}");
+        assert_eq!(has_opened(), needs_old_entries, "{command}");
     }
 }
