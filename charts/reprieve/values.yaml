@@ -221,15 +221,15 @@ networkPolicy:
 serviceMonitor:
   # Create a ServiceMonitor for the Prometheus Operator. `auto` means true if the cluster has that kind.
   enabled: auto
-  # Labels that your Prometheus selects. For kube-prometheus-stack:
-  # `{release: kube-prometheus-stack}`
+  # Labels that your Prometheus selects. If empty, they are the `matchLabels` of the cluster's Prometheus
+  # objects, which Argo CD and `helm template` cannot look up.
   labels: {}
   # The scrape interval.
   interval: 30s
 prometheusRule:
   # Create a PrometheusRule with Reprieve's alerts. `auto` means true if the cluster has that kind.
   enabled: auto
-  # Labels that your Prometheus selects.
+  # The same as `serviceMonitor.labels`.
   labels: {}
   # The URL at which you publish `docs/runbooks`. Each alert's `runbook_url` is this URL followed by
   # the runbook's file name. If empty, `runbook_url` is the path in the repository.

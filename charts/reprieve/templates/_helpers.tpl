@@ -198,3 +198,19 @@ cluster. Where Helm cannot see the keys, the operator checks them when it starts
 {{- $_ := set $drill.metadata.annotations "meta.helm.sh/release-namespace" .Release.Namespace }}
 {{- toJson $drill }}
 {{- end }}
+
+{{/* The labels that a selector of the cluster's Prometheus objects asks for, apart from those that the chart sets. */}}
+{{- define "reprieve.prometheus.labels" -}}
+{{- $root := first . }}
+{{- $selector := last . }}
+{{- $labels := dict }}
+{{- if $root.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/Prometheus" }}
+{{- range (lookup "monitoring.coreos.com/v1" "Prometheus" "" "").items }}
+{{- $labels = merge $labels (dig "spec" $selector "matchLabels" dict .) }}
+{{- end }}
+{{- end }}
+{{- range keys (include "reprieve.metadata" $root | fromYaml).labels }}
+{{- $labels = unset $labels . }}
+{{- end }}
+{{- toYaml $labels }}
+{{- end }}

@@ -3,7 +3,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   {{- include "reprieve.metadata" . | nindent 2 }}
-  {{- with .Values.serviceMonitor.labels }}
+  {{- with .Values.serviceMonitor.labels | default (include "reprieve.prometheus.labels" (list . "serviceMonitorSelector") | fromYaml) }}
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
@@ -26,7 +26,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   {{- include "reprieve.metadata" . | nindent 2 }}
-  {{- with .Values.prometheusRule.labels }}
+  {{- with .Values.prometheusRule.labels | default (include "reprieve.prometheus.labels" (list . "ruleSelector") | fromYaml) }}
     {{- toYaml . | nindent 4 }}
   {{- end }}
   annotations:

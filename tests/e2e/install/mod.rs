@@ -45,6 +45,49 @@ fn helm_as(sandbox: &Sandbox, kubeconfig: &Path, args: &str) -> Result<String, S
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
+/// By default, kube-prometheus-stack ignores the objects that lack the label of its release.
+fn expect_labels_of_prometheus(sandbox: &Sandbox, template: &str) {
+    let admin = User::admin(sandbox);
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let kinds = [
+        ("Prometheus", "prometheuses"),
+        ("PrometheusRule", "prometheusrules"),
+        ("ServiceMonitor", "servicemonitors"),
+    ];
+    let crds = kinds.map(|(kind, plural)| {
+        let name = format!("{plural}.monitoring.coreos.com");
+        let crd = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": name},
+            "spec": {
+                "group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+            },
+        });
+        admin.create(&crd).expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Established crd/{name}")).expect_ok();
+        name
+    });
+    let selector = |name: &str| json!({"matchLabels": {"release": name}});
+    for (name, spec) in [
+        ("all", json!({"ruleSelector": {}})),
+        (
+            "stack",
+            json!({"ruleSelector": selector("rules"), "serviceMonitorSelector": selector("monitors")}),
+        ),
+    ] {
+        let metadata = json!({"name": name, "namespace": "default"});
+        admin.create(&json!({"apiVersion": "monitoring.coreos.com/v1", "kind": "Prometheus", "metadata": metadata, "spec": spec})).expect_ok();
+    }
+
+    let live = "--dry-run=server --set keys.unencrypted=true";
+    let rendered = helm(sandbox, &format!("{template} {live} -s templates/monitoring.yaml"))
+        .expect("the chart renders");
+    let all: Vec<Value> = serde_saphyr::from_multiple(&rendered).expect("YAML");
+    let labels = Vec::from_iter(all.iter().map(|it| &it["metadata"]["labels"]["release"]));
+    assert_eq!(labels, ["rules", "monitors"]);
+    admin.kubectl(&format!("delete crd {}", crds.join(" "))).expect_ok();
+}
+
 /// Indexes the objects of a YAML stream by kind and name, without installer-specific metadata.
 fn objects(yaml: &str) -> BTreeMap<String, Value> {
     let all: Vec<Value> = serde_saphyr::from_multiple(yaml).expect("YAML");
@@ -147,6 +190,8 @@ fn all_methods_produce_the_same_objects(sandbox: &Sandbox, store: &str) {
         assert!(monitored.contains_key("ServiceMonitor reprieve"));
         assert_eq!(monitored.contains_key("PrometheusRule reprieve"), has_rules);
     }
+
+    expect_labels_of_prometheus(sandbox, &args);
 
     // The mutating policies, which need Kubernetes 1.36, can be omitted.
     let older = run(Path::new(REPRIEVE), &["manifests", "--before-1-36"]);
