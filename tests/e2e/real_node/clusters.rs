@@ -113,9 +113,6 @@ async fn only_an_empty_disk_gives_way_to_a_copy_by_itself() {
     old.restorer.expect_line(&format!("backup {}", sites.join(" ")), 0, &[]);
     let [intact, lost, emptied, binned, binned_lost, plain] =
         volumes.each_ref().map(|it| old.disks().join("volumes").join(&it.1));
-    // A mover's clone can outlast its backup by seconds, and no later cluster knows about it.
-    let mut clones = old.stored("volumes");
-    clones.retain(|disk| volumes.iter().all(|it| it.1 != *disk));
     drop(old);
     for disk in [intact, binned, plain] {
         std::fs::write(disk.join("data/text"), "newer").expect("write after the backup");
@@ -146,7 +143,7 @@ async fn only_an_empty_disk_gives_way_to_a_copy_by_itself() {
         assert_eq!(in_files(&new, site, "cat /files/text"), text, "{site}");
     }
     new.restorer.expect_line("bin ls", 0, &[&volumes[2].0]);
-    new.expect_only_tenant_volumes(&clones);
+    new.expect_only_tenant_volumes(&Default::default());
 
     new.set_bin(0);
     new.admin.wait_until(&format!("pv {}", volumes[3].0), "its own reclaim policy", |it| {

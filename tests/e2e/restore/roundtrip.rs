@@ -412,7 +412,7 @@ fn expect_concurrent_writes_reported(stage: &TestCluster, notices: &[Value]) {
 
 /// Measures the operator's memory growth while it restores and verifies one large Site.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: cargo test --release --test e2e roundtrip::memory -- --ignored --nocapture"]
+#[ignore = "cargo test-all restore"]
 async fn memory_does_not_grow_with_the_size_of_a_site() {
     const OBJECTS: usize = 2000;
     const LIMIT_MIB: u64 = 80;

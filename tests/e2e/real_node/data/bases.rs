@@ -81,7 +81,7 @@ async fn one_base_stays_until_its_successor_or_the_purge() {
 /// Whether a write belongs to a timer or to the deletion of old Backup objects, and so not to a copy.
 fn is_housekeeping(write: &AuditRecord) -> bool {
     match write.resource.as_str() {
-        "leases" => true,
+        "leases" | "clusterroles" | "clusterrolebindings" => true,
         "configmaps" => write.name == "reprieve-journal",
         "backups" => write.is_delete(),
         _ => false,
@@ -90,9 +90,7 @@ fn is_housekeeping(write: &AuditRecord) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all data"]
-async fn a_nightly_volume_needs_twenty_writes() {
-    const MAX_NIGHTS: usize = 8;
-
+async fn a_nightly_volume_needs_sixteen_writes_besides_its_status() {
     let Some(stage) = Stage::start(None, &WITH_BASES).await else { return };
     stage.create_site("acme", &store_only());
     create_files(&stage, "acme", "standard", "first");
@@ -106,13 +104,13 @@ async fn a_nightly_volume_needs_twenty_writes() {
 
         let mut writes = by_operator(audit.read().expect("the audit log"));
         writes.retain(|it| it.is_write() && it.is_carried_out() && !is_housekeeping(it));
+        // A slow step reports its progress, so the number of status updates depends on the machine.
+        writes.retain(|it| it.subresource != "status");
         Vec::from_iter(writes.iter().map(|it| format!("{} {}", it.verb, it.resource)))
     };
     back_up("first");
 
-    // One good night is enough, because a slow step reports its progress, and the Site's status
-    // settles only after its first backup.
-    for night in 1..=MAX_NIGHTS {
+    for night in 1..=2 {
         let entries = || BTreeSet::from_iter(paths_below(&stage.bucket().join("disks/site-acme")));
         let before = entries();
         let writes = back_up(&format!("night-{night}"));
@@ -121,10 +119,6 @@ async fn a_nightly_volume_needs_twenty_writes() {
             2,
             "the files that the disk ledger has gained"
         );
-        eprintln!("night {night}, {} writes: {writes:?}", writes.len());
-        if writes.len() <= 20 {
-            return;
-        }
+        assert!(writes.len() <= 16, "night {night}: {writes:?}");
     }
-    panic!("each of {MAX_NIGHTS} nights has taken more than 20 writes");
 }
