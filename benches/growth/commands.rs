@@ -1,5 +1,6 @@
 //! Times each command of the plugin that needs no real node, in a fleet that has its backups.
 
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -43,15 +44,14 @@ const WRITING: [&str; 10] = [
     "unfreeze --reason=timing",
 ];
 
-pub async fn time_all(sandbox: &Sandbox, sites: usize) -> Result<()> {
+pub async fn time_all(sandbox: &Sandbox, plugin: &Path, sites: usize) -> Result<()> {
     let site = name(sites / 2);
     let maps = Api::<ConfigMap>::namespaced(sandbox.admin(), &site);
     let time = reprieve::api::Time::from(chrono::Utc::now()).to_string();
     maps.delete("config-0", &DeleteParams::default()).await?;
 
     for line in READING.into_iter().chain(WRITING) {
-        let mut command =
-            sandbox.command(env!("CARGO_BIN_EXE_kubectl-reprieve"), &sandbox.admin_kubeconfig());
+        let mut command = sandbox.command(plugin, &sandbox.admin_kubeconfig());
         command.args(
             line.replace("SITE", &site)
                 .replace("TIME", &time)

@@ -75,6 +75,9 @@ struct Args {
     /// Operator binary, to measure another build.
     #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
     operator: PathBuf,
+    /// The plugin whose commands are timed.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_kubectl-reprieve"))]
+    plugin: PathBuf,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -194,7 +197,7 @@ impl Bench {
         back_up(&client, sites).await?;
         self.record(meter.stop("backup", sites, &operator)?)?;
         if self.args.commands {
-            return commands::time_all(&sandbox, sites).await;
+            return commands::time_all(&sandbox, &self.args.plugin, sites).await;
         }
         self.nightly_backup(&sandbox, &operator, sites).await?;
         if self.args.writes {

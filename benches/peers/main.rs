@@ -15,7 +15,9 @@ mod velero;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -34,13 +36,12 @@ use compare::Objects;
 use s3::S3;
 use velero::{SETTINGS, Velero};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_reprieve");
+const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/keys");
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for startup work to finish, and for controllers to settle after a restore.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// Compare backups and restores with Velero. During the run, Velero serves metrics on port 8080 of
-/// every address of this machine, and has no flag to prevent that.
+/// Compare backups and restores with Velero.
 #[derive(Debug, Parser)]
 struct Args {
     /// Number of Sites. Each has 20 objects.
@@ -49,6 +50,12 @@ struct Args {
     /// Write the results to this JSON file, including the name of each object that differs.
     #[arg(long)]
     json: Option<PathBuf>,
+    /// Operator binary, to measure another build.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: PathBuf,
+    /// Set when the benchmark has started itself in its network namespace.
+    #[arg(long, hide = true)]
+    isolated: bool,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -72,14 +79,23 @@ struct Run {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Args { sites, json, .. } = Args::parse();
-    let (velero, s3) = (Velero::build()?, S3::start().context("cannot start the S3 server")?);
-    let sandbox = Sandbox::start(Options::new(BINARY)).await?;
+    let Args { sites, json, operator: binary, isolated, .. } = Args::parse();
+    let velero = Velero::build()?;
+    if !isolated {
+        s3::binary().context("cannot build the S3 server")?;
+        tools::run_checked(
+            Command::new(env!("CARGO_BIN_EXE_reprieve")).args(["sandbox", "prepare"]),
+        );
+        return Err(isolate());
+    }
+
+    let s3 = S3::start().context("cannot start the S3 server")?;
+    let sandbox = Sandbox::start(Options::new(&binary)).await?;
     sandbox.install().await?;
     velero.install(&sandbox, &s3).await?;
     let client = sandbox.admin();
     create_fleet(&client, sites, OBJECTS, NO_BACKUPS).await?;
-    let first = operator(&sandbox, &s3)?;
+    let first = operator(&binary, &sandbox, &s3)?;
     until_ready(&client, sites).await?;
     let before = Objects::collect(&client).await?;
 
@@ -100,7 +116,7 @@ async fn main() -> Result<()> {
     };
     delete_fleet(&client).await?;
     sandbox.install().await?;
-    let second = operator(&sandbox, &s3)?;
+    let second = operator(&binary, &sandbox, &s3)?;
     tokio::time::sleep(UNCACHED_AFTER_DELETION).await;
     let restore = run(second, restore_all(&client, sites)).await?;
     let mut peers = vec![compared("Reprieve".to_owned(), reprieve_run, restore).await?];
@@ -117,6 +133,17 @@ async fn main() -> Result<()> {
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
     sandbox.stop()
+}
+
+/// Starts this benchmark again with only a loopback interface, because Velero serves metrics on port 8080 of every
+/// address. Returns only if that fails.
+fn isolate() -> anyhow::Error {
+    let error = Command::new("unshare")
+        .args(["--map-root-user", "--net", "sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"])
+        .args(std::env::args_os())
+        .arg("--isolated")
+        .exec();
+    anyhow::Error::new(error).context("cannot run unshare")
 }
 
 fn print(peers: &[Peer]) {
@@ -153,11 +180,12 @@ async fn run(mut process: Process, job: impl Future<Output = Result<()>>) -> Res
     Ok(run)
 }
 
-fn operator(sandbox: &Sandbox, s3: &S3) -> Result<Process> {
+fn operator(binary: &Path, sandbox: &Sandbox, s3: &S3) -> Result<Process> {
     let command = vec![
-        BINARY.to_owned(),
+        binary.display().to_string(),
         "run".to_owned(),
-        "--allow-unencrypted".to_owned(),
+        format!("--age-identity-file={KEYS}/test-age-identity.txt"),
+        format!("--signing-key-file={KEYS}/test-signing-key.pem"),
         format!("--kubeconfig={}", sandbox.operator_kubeconfig().display()),
         format!("--listen={}", free_address()?),
         "--store-url=s3://backups/reprieve".to_owned(),
