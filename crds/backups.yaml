@@ -285,7 +285,7 @@ spec:
                             inventory:
                               description: |-
                                 A digest of the name, type, owner, mode, size and link target of every file. A restored volume
-                                must have the same digest. Unset for dumps and `Live` copies.
+                                must have the same digest. Unset for a dump, and for a `Live` copy whose volume changed while it was read.
                               nullable: true
                               type: string
                             uploadedBytes:

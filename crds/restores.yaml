@@ -1049,6 +1049,12 @@ spec:
                             The UID of the restored Site, which distinguishes it from a later Site with the
                             same name.
                           type: string
+                        unchecked:
+                          description: >-
+                            How many of those only ask for a check of data that is not from one instant.
+                            Omitted if zero.
+                          format: int64
+                          type: integer
                       required:
                       - name
                       - objects
@@ -1788,6 +1794,11 @@ spec:
                               format: date-time
                               nullable: true
                               type: string
+                            torn:
+                              description: >-
+                                True if the volume was written to while it was copied, so its files are from
+                                different moments.
+                              type: boolean
                             unconfirmed:
                               description: >-
                                 True if the volume was attached again and nothing has mounted it, so its disk
@@ -2438,6 +2449,12 @@ spec:
                         The UID of the restored Site, which distinguishes it from a later Site with the
                         same name.
                       type: string
+                    unchecked:
+                      description: >-
+                        How many of those only ask for a check of data that is not from one instant.
+                        Omitted if zero.
+                      format: int64
+                      type: integer
                   required:
                   - name
                   - objects
@@ -2500,6 +2517,11 @@ spec:
                       format: date-time
                       nullable: true
                       type: string
+                    torn:
+                      description: >-
+                        True if the volume was written to while it was copied, so its files are from
+                        different moments.
+                      type: boolean
                     unconfirmed:
                       description: >-
                         True if the volume was attached again and nothing has mounted it, so its disk

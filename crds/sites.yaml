@@ -133,8 +133,7 @@ spec:
               claims:
                 description: |-
                   Declares which PVCs may be restored empty. The first matching rule applies. A PVC without a
-                  rule is `Data`. If the list is empty and the Site has an `afterRestore` hook, every PVC is
-                  `FilledByHook`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
+                  rule is `Data`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
                 items:
                   description: Declares what the matching PVCs of a Site contain.
                   properties:
@@ -1023,6 +1022,12 @@ spec:
                   restoreUid:
                     description: The UID of the Restore.
                     type: string
+                  unchecked:
+                    description: >-
+                      How many of those only ask for a check of data that is not from one instant.
+                      Omitted if zero.
+                    format: int64
+                    type: integer
                   verifiedTime:
                     description: When the restore was verified.
                     format: date-time
@@ -1425,6 +1430,12 @@ spec:
                           The UID of the restored Site, which distinguishes it from a later Site with the
                           same name.
                         type: string
+                      unchecked:
+                        description: >-
+                          How many of those only ask for a check of data that is not from one instant.
+                          Omitted if zero.
+                        format: int64
+                        type: integer
                     required:
                     - name
                     - objects

@@ -91,7 +91,7 @@ pub struct CopyContent {
     /// The bytes that the copy added to the backup store, after deduplication and compression.
     pub uploaded_bytes: i64,
     /// A digest of the name, type, owner, mode, size and link target of every file. A restored volume
-    /// must have the same digest. Unset for dumps and `Live` copies.
+    /// must have the same digest. Unset for a dump, and for a `Live` copy whose volume changed while it was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<String>,
 }

@@ -913,9 +913,9 @@ reasons! {
         "To keep the data, run the command in the message, which recreates the PVC with the same \
          volume. If the deletion is intended, stop the Pods that use the PVC."
     ),
-    /// A Pod was writing to several PVCs while they were saved, so their data is not from one instant.
+    /// The data is not from one instant. A Pod had several PVCs that were saved in use, or wrote to a volume during its live copy.
     SavedSeparately: Some(
-        "If a database spans these PVCs, it may not recover from this backup. Quiesce it with \
+        "A database in these PVCs may not recover from this backup. Quiesce it with \
          `beforeBackup` and `afterSnapshot` hooks, or dump it. See docs/databases.md#hooks."
     ),
     /// A restored PVC has a volume that may have been written after the backup, so its data can be
@@ -1023,6 +1023,6 @@ ReplicasMayDiverge: Some("Rebuild one replica at a time with the printed command
     RevokedAccessRestored: Some("Revoke the access again."),
     /// An undo takes a workload off a volume that it has written to since the accident.
     DataLeftBehind: Some("Copy what you need from the PVC or the volume in the message. See docs/recover.md#undo-an-accident."),
-    /// A workload or PVC was added after the Site's last backup, and was lost with the cluster.
+    /// A workload, a PVC or a custom resource was added after the Site's last backup, and is lost.
     AddedAfterBackup: Some("Deploy the tenant again. Then release its held backup."),
 }

@@ -116,8 +116,7 @@ pub struct SiteSpec {
     )]
     pub restore_status: Vec<StatusRule>,
     /// Declares which PVCs may be restored empty. The first matching rule applies. A PVC without a
-    /// rule is `Data`. If the list is empty and the Site has an `afterRestore` hook, every PVC is
-    /// `FilledByHook`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
+    /// rule is `Data`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",
@@ -542,6 +541,9 @@ pub struct LastRestore {
     /// The number of objects that could not be restored. The Restore lists them. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_none")]
     pub left_out: i64,
+    /// How many of those only ask for a check of data that is not from one instant. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_none")]
+    pub unchecked: i64,
     /// The backup that was restored. If objects were left out, the next Restore takes them from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<PlanBackup>,
@@ -596,6 +598,13 @@ pub struct LastDrill {
 
 /// The [`SiteRestore::stage`] of a Site whose Restore ended before the Site was complete.
 pub const RESTORE_STOPPED: &str = "Stopped";
+
+impl LastRestore {
+    /// The number of objects that the tenant lacks.
+    pub fn missing(&self) -> i64 {
+        self.left_out - self.unchecked
+    }
+}
 
 impl SiteRestore {
     /// Describes the state of the restore for the Site's conditions.

@@ -141,6 +141,6 @@ pub enum Consistency {
     Quiesced,
     /// The volume was in use. The data is as it would be after a power failure.
     Snapshot,
-    /// The volume was read while it was in use. Its files may be from different moments.
+    /// The volume was read while it was in use. Its files are from different moments if it was written to meanwhile.
     Live,
 }

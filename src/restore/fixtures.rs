@@ -144,5 +144,5 @@ pub fn job(name: &str) -> Job {
 
 pub fn verified(name: &str, objects: i64) -> VerifiedSite {
     let (name, uid) = (name.to_owned(), "n".to_owned());
-    VerifiedSite { name, uid, namespaces: vec![], objects, left_out: 0, drill: None }
+    VerifiedSite { name, uid, namespaces: vec![], objects, left_out: 0, unchecked: 0, drill: None }
 }

@@ -372,6 +372,7 @@ fn a_live_copy_outlasts_vanishing_files_but_not_an_unreadable_one() -> std::io::
     fs::write(&file, "kept")?;
     let (live, temporary) =
         (["backup", "--live"], |n: u32| source.join(format!("data/t{}", n % 100)));
+    assert!(gateway.mover("acme", &source, &[], &live).copied().inventory.is_some());
     let mover = gateway.mover("acme", &source, &[], &live);
     let copy = std::thread::spawn(|| mover.copied());
     for n in (0..).take_while(|_| !copy.is_finished()) {
@@ -379,6 +380,7 @@ fn a_live_copy_outlasts_vanishing_files_but_not_an_unreadable_one() -> std::io::
         _ = fs::remove_file(temporary(n + 50));
     }
     let (content, target) = (copy.join().expect("the copy succeeds"), volume(&gateway));
+    assert_eq!(content.inventory, None);
     gateway.mover("acme", &target, &[], &["restore", &content.id]).restored();
     assert_eq!(
         fs::read(target.join(file.strip_prefix(&source).expect("a path below it")))?,

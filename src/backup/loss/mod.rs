@@ -369,8 +369,8 @@ async fn summary_of(
 /// Reports the first backup after a restore that skipped objects, and holds the restore's source backup.
 fn incomplete_restore(job: &Job, last: &CatalogueEntry) -> Option<Loss> {
     let restore =
-        job.last_restore.as_ref().filter(|it| it.left_out > 0 && it.verified_time >= last.time)?;
-    let (name, left_out) = (&restore.restore_ref.name, restore.left_out);
+        job.last_restore.as_ref().filter(|it| it.missing() > 0 && it.verified_time >= last.time)?;
+    let (name, left_out) = (&restore.restore_ref.name, restore.missing());
     Some(Loss {
         reason: Reason::RestoreIncomplete,
         detail: format!("was taken after Restore {name}, which skipped {left_out} of the objects"),

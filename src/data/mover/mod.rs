@@ -138,8 +138,18 @@ fn back_up(restic: &Restic, mount: Mount<'_>, args: &BackupArgs) -> Result<Repor
     if *resume {
         resume::adopt_packs(restic)?;
     }
-    let inventory = || (!live).then(|| Inventory::of(mount)).transpose();
-    let before = inventory().map_err(|error| unreadable(&error))?;
+    if *live {
+        // A write through a memory map moves a file's change time only if its page was clean.
+        let flush =
+            || rustix::fs::syncfs(fs::File::open(mount.root)?).map_err(std::io::Error::from);
+        flush().map_err(|error| unreadable(&error))?;
+    }
+    let inventory = || Inventory::of(mount);
+    let before = match inventory() {
+        // A file can vanish while it is listed.
+        Err(error) if !live => return Err(unreadable(&error)),
+        found => found.ok(),
+    };
     // Name the parent, because restic would otherwise trust a snapshot that a dump hook has added.
     let parent = parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}"));
     let options = ["backup", "--no-scan", "--host=reprieve", READ_CONCURRENCY, &parent, VOLUME]
@@ -160,19 +170,20 @@ fn back_up(restic: &Restic, mount: Mount<'_>, args: &BackupArgs) -> Result<Repor
         )
     });
     checked?;
-    if let Some(before) = before {
-        if after.ok().flatten() != Some(before) {
-            let why =
-                "the volume was written to while it was being read; stop the Pods that use it";
-            return Err(Failure::new(Cause::Transient, why));
-        }
-        if content.files != before.files {
-            let (copied, all) = (content.files, before.files);
+    match before.filter(|it| after.is_ok_and(|after| after == *it)) {
+        Some(all) if content.files != all.files => {
+            let (copied, all) = (content.files, all.files);
             return Err(permanent(format!(
                 "restic copied {copied} files, but the volume has {all}"
             )));
         }
-        content.inventory = Some(before.digest());
+        Some(all) => content.inventory = Some(all.digest()),
+        None if *live => {}
+        None => {
+            let why =
+                "the volume was written to while it was being read; stop the Pods that use it";
+            return Err(Failure::new(Cause::Transient, why));
+        }
     }
     Ok(Report::Copied(content))
 }

@@ -240,11 +240,14 @@ fn unfinished_restore<'a>(facts: &Facts<'a>) -> Option<Damage<'a>> {
         return Some(Damage::of_data(cause, []).with_step("once you have supplied it", &restore));
     }
 
-    let last = status.last_restore.as_ref().filter(|it| it.left_out > 0)?;
+    let last = status.last_restore.as_ref().filter(|it| it.missing() > 0)?;
     let is_open = status.last_backup.iter().all(|it| it.verified_time <= last.verified_time)
         || held_for(facts.site, Reason::RestoreIncomplete).next().is_some();
     is_open.then(|| {
-        Damage::of_data(format!("it was restored without {}", counted(last.left_out, "object")), [])
-            .with_step("to see which", &Command::Explain { restore: &last.restore_ref.name })
+        Damage::of_data(
+            format!("it was restored without {}", counted(last.missing(), "object")),
+            [],
+        )
+        .with_step("to see which", &Command::Explain { restore: &last.restore_ref.name })
     })
 }

@@ -50,6 +50,9 @@ pub struct ClaimResult {
     /// True if the snapshot or the copy was taken while a Pod could write.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_use: bool,
+    /// True if the volume was written to while it was copied, so its files are from different moments.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub torn: bool,
     /// True if the volume was attached again and nothing has mounted it, so its disk may not exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unconfirmed: bool,

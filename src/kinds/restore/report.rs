@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::Reason;
 use crate::kinds::format::with_command;
 use crate::kinds::references::NamespaceRef;
 use crate::kinds::time::Time;
@@ -49,6 +50,9 @@ pub struct VerifiedSite {
     /// Omitted if zero.
     #[serde(default, skip_serializing_if = "is_none")]
     pub left_out: i64,
+    /// How many of those only ask for a check of data that is not from one instant. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_none")]
+    pub unchecked: i64,
     /// The results of a drill. Unset for other restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<SiteDrill>,
@@ -152,6 +156,11 @@ pub struct Subject {
 }
 
 impl RestoreFailure {
+    /// Whether the data is back, but may not be from one instant.
+    pub fn asks_for_a_check(&self) -> bool {
+        self.reason == Reason::SavedSeparately.as_str()
+    }
+
     pub(crate) fn with_command(self, command: Option<impl ToString>) -> Self {
         Self { command: command.map(|it| it.to_string()), ..self }
     }

@@ -61,7 +61,7 @@ impl Restore {
         let restore = match self {
             Self::InProgress(restore) => restore,
             Self::Completed(last) => {
-                let fields = json!({ "objects": last.objects, "missing": last.left_out });
+                let fields = json!({ "objects": last.objects, "missing": last.missing() });
                 let notification = Notification::new(MessageEvent::SiteRestored, fields);
                 // A recipient of an earlier update gets the completion regardless of its age.
                 let occurred = history.last().is_none().then_some(last.verified_time);

@@ -20,6 +20,8 @@ pub struct Access {
     pub revoked: BTreeSet<ObjectKey>,
     /// The objects that come back although they were rotated or revoked, each with the cause.
     pub outdated: BTreeMap<ObjectKey, &'static str>,
+    /// Why the journal may lack some of these events.
+    pub gap: Option<String>,
 }
 
 pub fn is_access(key: &ObjectKey) -> bool {

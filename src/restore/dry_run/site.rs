@@ -286,7 +286,7 @@ async fn list_consequences(
         let row = Row::new(key, *outcome, events.describe(plan, key)).uncounted();
         listed.rows.push(Row { is_warning: plan.index.grants.contains_key(key), ..row });
     }
-    listed.rows.extend(events.added.iter().map(|key| match key.runs_or_stores() {
+    listed.rows.extend(events.added.iter().map(|key| match later_events::may_run_or_store(key) {
         true => Row::new(key, Refuse, later_events::LOST),
         false => Row::new(key, ObjectOutcome::Missing, "was added after the backup").uncounted(),
     }));

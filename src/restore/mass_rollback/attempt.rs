@@ -375,6 +375,7 @@ impl RestoreContext {
             namespaces: vec![],
             objects: progress.volumes.len() as i64,
             left_out: 0,
+            unchecked: 0,
             drill: None,
         })
     }

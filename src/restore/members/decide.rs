@@ -98,24 +98,28 @@ impl Member<'_> {
         Some(failure(site, Some(self.key.to_string()), Reason::SavedSeparately, why))
     }
 
+    /// The Pods of a Deployment share their PVCs, so none of them can be rebuilt from another.
     fn is_fellow_of(&self, other: &Self) -> bool {
-        are_members(self.workload, other.workload) && self.workload.image == other.workload.image
+        [self, other].iter().all(|it| it.key.is("", "Pod"))
+            && are_members(self.workload, other.workload)
+            && self.workload.image == other.workload.image
     }
 }
 
-/// Returns the Pods of StatefulSets and of operators, each with the PVCs that only it uses.
+/// Returns the Pods of StatefulSets and of operators, and the other workloads, each with the PVCs that only it uses.
 fn members(facts: &Facts) -> Vec<Member<'_>> {
     let mut all: BTreeMap<ObjectKey, Member<'_>> = BTreeMap::new();
     for (claim, disk) in facts.disks.iter().filter(|it| facts.tenant.0.contains_key(it.0)) {
         let users = Vec::from_iter(facts.tenant.all(Role::Workload).filter(|it| it.runs_on(claim)));
         let [workload] = users[..] else { continue };
-        let name = match workload.ordinal_of(claim) {
-            Some(ordinal) => format!("{}-{ordinal}", workload.key.name),
-            None if workload.key.is("", "Pod") => workload.key.name.clone(),
-            None => continue,
+        let key = match workload.ordinal_of(claim) {
+            Some(ordinal) => {
+                let name = format!("{}-{ordinal}", workload.key.name);
+                ObjectKey::new("", "Pod", claim.namespace.as_deref(), &name)
+            }
+            None => workload.key.clone(),
         };
 
-        let key = ObjectKey::new("", "Pod", claim.namespace.as_deref(), &name);
         let pod = facts.pods.get(&key).copied().unwrap_or_default();
         let member = Member { workload, key: key.clone(), pod, disks: vec![] };
         all.entry(key).or_insert(member).disks.push((claim, disk));
@@ -136,6 +140,12 @@ pub fn to_rebuild(facts: &Facts) -> Vec<RestoreFailure> {
         };
         let torn = Vec::from_iter(group.iter().filter(stays).filter_map(|it| it.torn(&facts.site)));
         failures.extend(rebuilds.into_iter().chain(torn));
+    }
+
+    let why = "was written to while it was copied, so a database in it can start and still lack rows. Check its data. \
+        If its files need not fit each other, add --accept-data-loss the next time";
+    for (claim, _) in facts.disks.iter().filter(|it| it.1.saved().is_some_and(|it| it.torn)) {
+        failures.push(failure(&facts.site, Some(claim.to_string()), Reason::SavedSeparately, why));
     }
     failures
 }

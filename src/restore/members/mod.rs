@@ -1,4 +1,4 @@
-//! Finds the members of a database to which a recovery has given data that may not fit the others'.
+//! Finds the data of a recovery that may not fit together: members of a database, PVCs of a Pod, and files of a live copy.
 
 mod decide;
 #[cfg(test)]

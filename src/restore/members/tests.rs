@@ -21,6 +21,7 @@ fn claim(state: &str) -> Value {
         source: ClaimSource::Snapshot,
         time: Some(at(BACKUP)),
         in_use: !state.contains("stopped"),
+        torn: state.contains("torn"),
         ..ClaimResult::default()
     };
     if is_saved {
@@ -106,5 +107,34 @@ fn the_member_that_stays_is_not_verified_if_its_data_and_log_were_saved_in_use()
     ] {
         let failures = to_rebuild(&facts(states, &["data", "wal"]));
         assert_eq!(Vec::from_iter(failures.iter().map(|it| it.reason.as_str())), expected);
+    }
+}
+
+#[test]
+fn a_deployment_is_not_verified_if_its_data_is_not_from_one_instant() {
+    for (states, expected) in [
+        (&["snapshot"][..], &[][..]),
+        (&["snapshot", "stopped snapshot"], &[]),
+        (&["snapshot", "snapshot"], &["Deployment.apps/a/db"]),
+        (&["torn snapshot"], &["PersistentVolumeClaim/a/disk0"]),
+    ] {
+        let mut facts = facts(&[], &[]);
+        let mut volumes = vec![];
+        for (number, state) in states.iter().enumerate() {
+            let key = ObjectKey::of_claim(&format!("a/disk{number}"));
+            volumes.push(json!({"persistentVolumeClaim": {"claimName": key.name}}));
+            facts.tenant.0.extend(Outline::of(&key, &claim(state)).map(|it| (key.clone(), it)));
+            facts.disks.insert(key, Disk::of(&claim(state), at(START), at(BACKUP)));
+        }
+        let key: ObjectKey = "Deployment.apps/a/db".parse().unwrap();
+        let live = json!({
+            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "db", "namespace": "a"},
+            "spec": {"replicas": 1, "template": {"spec": {"volumes": volumes}}},
+        });
+        facts.tenant.0.extend(Outline::of(&key, &live).map(|it| (key, it)));
+
+        let failures = to_rebuild(&facts);
+        assert!(failures.iter().all(|it| it.reason == "SavedSeparately" && it.command.is_none()));
+        assert_eq!(Vec::from_iter(failures.iter().filter_map(|it| it.object.as_deref())), expected);
     }
 }

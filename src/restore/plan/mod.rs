@@ -111,7 +111,7 @@ impl Planner<'_> {
             None => {}
         }
 
-        if observed.state.contains_key(key) {
+        if observed.state.get(key).is_some_and(|it| it.object.is_ok()) {
             let what = "its state is saved, and goes back with its volumes".to_owned();
             return Some(Step::new(Action::Swap(what), state));
         }

@@ -105,7 +105,13 @@ impl Live<'_> {
         observed.swap = Box::pin(swap::plan(self, &seen, swaps)).await?;
         let missing = self.missing_with_data(&seen);
         let others = Box::pin(self.other_claims(&missing, &seen)).await?;
-        observed.state = Box::pin(self.state_of(site, (&missing, &others), &seen)).await?;
+        // A rollback returns the state of its own PVCs.
+        let mut created = missing.clone();
+        created.retain(|key| !observed.swap.claims.contains_key(key));
+        observed.state = Box::pin(self.state_of(site, (&created, &others), &seen)).await?;
+        let unlisted =
+            observed.state.iter().filter(|(key, it)| it.object.is_ok() && plan.item(key).is_none());
+        observed.swap.state.extend(unlisted.map(|it| it.0.clone()));
         let has_neighbour = |key: &ObjectKey| others.iter().any(|it| it.namespace == key.namespace);
         observed.beside_others = missing.into_iter().filter(has_neighbour).collect();
 

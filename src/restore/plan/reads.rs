@@ -37,11 +37,17 @@ pub struct Observed {
     pub swap: Swap,
     /// The missing PVCs with data, in a namespace that still has other PVCs.
     pub beside_others: BTreeSet<ObjectKey>,
-    /// The existing objects that describe the data of missing PVCs, which get that of the backup.
-    pub state: BTreeMap<ObjectKey, RollbackStateObject>,
+    pub state: BTreeMap<ObjectKey, ReturningState>,
     pub hooks: Vec<ObjectKey>,
     /// Whether the plan is shown or held to a confirmed one. Only then is each PVC's source chosen in advance.
     pub is_reviewed: bool,
+}
+
+/// An existing object that describes the data of missing PVCs, and goes back with them.
+pub struct ReturningState {
+    /// An error says why it stays as it is.
+    pub object: Result<RollbackStateObject, String>,
+    pub claims: BTreeSet<ObjectKey>,
 }
 
 impl Observed {

@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::Value;
 
 use super::live::Live;
-use super::reads::{Answer, Reads};
+use super::reads::{Answer, Reads, ReturningState};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::last_write;
+use crate::cluster::objects::outline::Role;
 use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::transient::has_recorded_changes;
 use crate::cluster::objects::untyped::api_kind;
-use crate::kinds::{ClaimSource, RollbackStateObject, Site};
-use crate::restore::rollback::state;
+use crate::kinds::{ClaimSource, Site};
+use crate::restore::rollback::state::{self, Moment};
 use crate::restore::site::attempt::Seen;
-use crate::restore::undo::changes::state::{Workload, closest, may_be_recorded};
+use crate::restore::undo::changes::state::{Workload, closest, is_anothers, may_be_recorded};
 
 impl Live<'_> {
     pub(super) fn missing_with_data(&self, seen: &HashMap<ObjectKey, Seen>) -> BTreeSet<ObjectKey> {
@@ -39,41 +42,66 @@ impl Live<'_> {
         Ok(live.filter(|key| seen.get(key).is_none_or(|it| !it.is_ours)).collect())
     }
 
-    /// Returns the objects whose workloads get the backup's data on all their PVCs.
+    /// Returns the objects whose workloads get the data of one earlier moment on all their PVCs.
     pub(super) async fn state_of(
         &self,
         site: &Site,
         (missing, others): (&BTreeSet<ObjectKey>, &[ObjectKey]),
         seen: &HashMap<ObjectKey, Seen>,
-    ) -> Answer<BTreeMap<ObjectKey, RollbackStateObject>> {
+    ) -> Answer<BTreeMap<ObjectKey, ReturningState>> {
         let Self { context, job, plan, .. } = *self;
         let mut all = BTreeMap::new();
-        if missing.is_empty() || !context.rules.has_backup() {
-            return Ok(all);
-        }
-
-        let may_have_state = |key: &ObjectKey| key.is("", "ConfigMap") || key.is("", "Endpoints");
-        for (key, _) in seen.iter().filter(|(key, it)| !it.same && may_have_state(key)) {
-            let Some(live) = self.live(key).await?.filter(may_be_recorded) else { continue };
-            let tied = self.workloads_of(key, &live).await?;
-            let closest = closest(&tied, key, &live);
+        for (key, live) in self.records_beside(missing).await? {
+            if seen.get(&key).is_some_and(|it| it.same) || job.overwrites.contains_key(&key) {
+                continue;
+            }
+            let tied = self.workloads_of(&key, &live).await?;
+            let closest = closest(&tied, &key, &live);
             let saved = plan.index.items.iter().filter(|it| it.1.data_name().is_some());
             let claims = saved
                 .map(|it| it.0)
                 .chain(others)
                 .filter(|key| closest.iter().any(|it| it.has_claim(key)));
             let claims = BTreeSet::from_iter(claims.cloned());
+            if claims.is_empty() || !claims.is_subset(missing) {
+                continue;
+            }
 
-            if !claims.is_empty()
-                && claims.is_subset(missing)
-                && self.get_saved_data(&claims).await?
-            {
-                let location = &job.backup.location;
-                let planned = state::of_backup(context, site, location, (key, live), &tied).await?;
-                all.extend(planned.map(|it| (key.clone(), it)));
+            let is_outdated = |moment: &Moment| match moment {
+                Moment::Backup(_) => seen.contains_key(&key),
+                // Only a replacement writes after the volumes were last in use.
+                Moment::Journal(time) => last_write(&live) > Some(*time),
+            };
+            let Some(moment) = self.moment_of(&claims).await?.filter(is_outdated) else { continue };
+            let tenant = self.tenant(&[]).await?;
+            let neighbours =
+                tenant.all(Role::Workload).filter(|it| it.key.namespace == key.namespace);
+            if !is_anothers(&key, &live, &closest, neighbours.map(|it| &it.key.name)) {
+                let planned =
+                    state::of_missing(context, site, &moment, (&key, live), &tied).await?;
+                all.extend(planned.map(|object| (key, ReturningState { object, claims })));
             }
         }
         Ok(all)
+    }
+
+    /// Returns the objects in the namespaces of these PVCs that a program may have written.
+    async fn records_beside(
+        &self,
+        claims: &BTreeSet<ObjectKey>,
+    ) -> Answer<Vec<(ObjectKey, Value)>> {
+        let namespaces = BTreeSet::from_iter(claims.iter().filter_map(|it| it.namespace.clone()));
+        let record = |live: Value| {
+            let key = ObjectKey::of(&live)?;
+            (may_be_recorded(&live) && has_recorded_changes(&key, &live)).then_some((key, live))
+        };
+
+        let mut all = vec![];
+        for (kind, plural) in [("ConfigMap", "configmaps"), ("Endpoints", "endpoints")] {
+            let kind = api_kind("v1", kind, plural, true);
+            all.extend(in_namespaces(self.writer.client, &kind, &namespaces, record).await?);
+        }
+        Ok(all.into_iter().flatten().collect())
     }
 
     async fn workloads_of(&self, key: &ObjectKey, live: &Value) -> Answer<Vec<&Workload>> {
@@ -82,17 +110,27 @@ impl Live<'_> {
         Ok(self.workloads_with_data().await?.iter().filter(is_tied).collect())
     }
 
-    async fn get_saved_data(&self, claims: &BTreeSet<ObjectKey>) -> Answer<bool> {
+    /// Returns the one moment to which all of these PVCs go back.
+    async fn moment_of(&self, claims: &BTreeSet<ObjectKey>) -> Answer<Option<Moment>> {
+        let mut results = vec![];
         let mut entries = self.entries().await?;
         while let Some(entry) = entries.next().await? {
-            if !claims.contains(&entry.key) {
-                continue;
-            }
-            let source = self.source(entry).await?.map(|it| it.result.source);
-            if !source.is_ok_and(|it| it.is_saved() || it == ClaimSource::Primary) {
-                return Ok(false);
+            if claims.contains(&entry.key) {
+                let Ok(found) = self.source(entry).await? else { return Ok(None) };
+                results.push(found.result);
             }
         }
-        Ok(true)
+        results.retain(|it| it.source != ClaimSource::Primary);
+
+        Ok(if results.iter().all(|it| it.source.is_saved()) {
+            self.context
+                .rules
+                .has_backup()
+                .then(|| Moment::Backup(self.job.backup.location.clone()))
+        } else if results.iter().all(|it| it.source == ClaimSource::Volume) {
+            results.iter().filter_map(|it| it.time).max().map(Moment::Journal)
+        } else {
+            None
+        })
     }
 }

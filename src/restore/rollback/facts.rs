@@ -96,6 +96,8 @@ pub struct FoundState {
     pub objects: Vec<RollbackStateObject>,
     /// The objects that cannot go back, each with the cause.
     pub left: Vec<(ObjectKey, String)>,
+    /// Those of them whose volumes all go back, so that they will not fit.
+    pub stuck: Vec<(ObjectKey, String)>,
 }
 
 /// The Site of a rollback, and its backup.

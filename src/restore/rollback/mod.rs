@@ -107,7 +107,7 @@ pub async fn reconcile(
 
         // A restore judges the members after all of its steps.
         let is_judged = plan.revert_cause.is_none() && !facts.is_part_of_undo();
-        let site = facts.site.as_ref().filter(|_| is_judged && decision.status.volumes.len() > 1);
+        let site = facts.site.as_ref().filter(|_| is_judged);
         if let Some((site, start)) = site.zip(decision.status.start_time) {
             let mut failures =
                 Box::pin(members::to_rebuild(ctx, site, start, members::Recovery::Rollback))
@@ -116,9 +116,11 @@ pub async fn reconcile(
                 decision.status.notices.append(&mut failures);
             }
             if let Some(first) = failures.first() {
-                let is_torn = first.reason == Reason::SavedSeparately.as_str();
-                let reason =
-                    if is_torn { Reason::SavedSeparately } else { Reason::ReplicasMayDiverge };
+                let reason = if first.asks_for_a_check() {
+                    Reason::SavedSeparately
+                } else {
+                    Reason::ReplicasMayDiverge
+                };
                 failures.append(&mut decision.status.failures);
                 decision.fail(reason, failures, ctx.now());
             }

@@ -176,6 +176,13 @@ pub async fn observe(
         && let Ok((planned, _)) = super::plan::plan(&facts, source, context.cluster.now())
     {
         match Box::pin(state::find(context, &facts, &planned)).await {
+            Ok(found) if !found.stuck.is_empty() && !facts.restore.spec.accept_data_loss => {
+                let (key, cause) = &found.stuck[0];
+                let why = format!(
+                    "the state in {key} cannot go back with the volumes, because {cause}. To replace them anyway, add --accept-data-loss"
+                );
+                facts.source = Some(Err(SourceError::Refused(Reason::RollbackRefused, why)))
+            }
             Ok(found) => facts.state = found,
             Err(error) => {
                 facts.source =

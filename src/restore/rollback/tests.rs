@@ -231,7 +231,7 @@ impl World {
             namespaces: vec![serde_json::from_value(self.namespace.clone()).unwrap()],
             state: super::facts::FoundState {
                 objects: Vec::from_iter(self.has_state.then(Default::default)),
-                left: vec![],
+                ..Default::default()
             },
             state_backup: self.saved.map(|_| serde_json::from_value(backup).unwrap()),
             users: ClaimUsers(

@@ -124,7 +124,13 @@ impl<'a> Executor<'a> {
         let excluded = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Excluded));
         let excluded = Vec::from_iter(excluded.map(|(key, _)| key.clone()));
         notices.extend(describe_exclusions(planned, plan, observed, &excluded));
-        notices.extend(progress.precautions.clone());
+        let (left, taken): (Vec<_>, Vec<_>) = progress
+            .precautions
+            .iter()
+            .cloned()
+            .partition(|it| it.reason == Reason::ChangesNotUndone.as_str());
+        failures.extend(left);
+        notices.extend(taken);
         excluded.iter().for_each(|key| plan.leave_out(key));
 
         let missing = planned.steps.iter().filter(|(_, it)| matches!(it.state, State::Missing));
@@ -161,7 +167,8 @@ impl<'a> Executor<'a> {
 
         // These may differ from the archive in their routine fields, so the final plan verifies them.
         let reverted = Vec::from_iter(progress.overwritten.keys().cloned());
-        let written = job.overwrites.keys().chain(&reverted).chain(observed.state.keys());
+        let returned = observed.state.iter().filter(|it| it.1.object.is_ok()).map(|it| it.0);
+        let written = job.overwrites.keys().chain(&reverted).chain(returned);
         for key in written.filter(|key| seen.contains_key(key)) {
             let object = plan.object_label(key);
             created.notices.retain(|it| it.object != object);

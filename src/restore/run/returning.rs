@@ -45,15 +45,30 @@ impl Executor<'_> {
         plan: &Plan,
     ) -> Answer<Vec<RestoreFailure>> {
         let Self { context, job, .. } = *self;
-        let is_due =
-            |key| planned.steps.get(key).is_some_and(|it| matches!(it.action, Action::Swap(_)));
-        let (keys, objects): (Vec<_>, Vec<_>) = observed
-            .state
-            .iter()
-            .filter(|it| is_due(it.0))
-            .map(|(key, it)| (key, it.clone()))
-            .unzip();
-        let Some(site) = self.site.filter(|_| !keys.is_empty()) else { return Ok(vec![]) };
+        let action = |key| planned.steps.get(key).map(|it| &it.action);
+        let (mut keys, mut objects, mut notices) = (vec![], vec![], vec![]);
+        for (key, state) in &observed.state {
+            match &state.object {
+                _ if state.claims.iter().any(|it| action(it) != Some(&Action::Create)) => {}
+                Err(cause) => {
+                    let why = format!(
+                        "its state does not go back, and may not fit the volumes, because {cause}"
+                    );
+                    notices.push(failure(
+                        &job.name,
+                        Some(key.to_string()),
+                        Reason::ChangesNotUndone,
+                        why,
+                    ));
+                }
+                Ok(object) if action(key).is_none_or(|it| matches!(it, Action::Swap(_))) => {
+                    keys.push(key);
+                    objects.push(object.clone());
+                }
+                Ok(_) => {}
+            }
+        }
+        let Some(site) = self.site.filter(|_| !keys.is_empty()) else { return Ok(notices) };
 
         let api = Api::all(context.cluster.client.clone());
         let new = state::backup(context, site);
@@ -71,6 +86,7 @@ impl Executor<'_> {
         state::write_objects(context, site, &objects, None).await?;
         let why =
             format!("its state went back with its volumes; Backup {name} has the previous version");
-        Ok(keys.into_iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect())
+        notices.extend(keys.into_iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())));
+        Ok(notices)
     }
 }

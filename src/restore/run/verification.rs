@@ -87,8 +87,7 @@ impl RestoreContext {
         live: &Site,
         plan: &mut Plan,
     ) -> Result<Vec<RestoreFailure>, Interrupted> {
-        let claims = plan.index.items.keys().filter(|it| it.is_pvc());
-        if claims.count() < 2 {
+        if !plan.index.items.keys().any(|it| it.is_pvc()) {
             return Ok(vec![]);
         }
 
@@ -159,6 +158,8 @@ impl RestoreContext {
                 failures.extend(Box::pin(self.loose_members(live, plan)).await?);
                 failures.extend(Box::pin(self.later_events(job, plan)).await?.failures(plan));
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
+                verified.unchecked =
+                    failures.iter().map(|it| i64::from(it.asks_for_a_check())).sum();
                 progress.stage.created_mut().refused.extend(failures);
             }
             Err(waiting) => {

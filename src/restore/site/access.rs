@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
+use crate::cluster::objects::gaps::Fault;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::Content;
 use crate::journal::archives::Archives;
@@ -39,7 +40,8 @@ impl RestoreContext {
         }
 
         let mut archives = Archives::default();
-        let events = self.access_events(job, &mut archives, since).await?;
+        let events;
+        (events, access.gap) = self.access_events(job, &mut archives, since).await?;
         let deletions = Vec::from_iter(events.iter().filter(|it| it.origin == Origin::Deletion));
         let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for event in events.iter().filter(|it| is_access(&it.key) && it.release.is_none()) {
@@ -111,13 +113,13 @@ impl RestoreContext {
         Ok(access)
     }
 
-    /// Returns the events of permissions and keys, and the deletions that show an accident, oldest first.
+    /// Returns the events of permissions and keys, and the deletions that show an accident, oldest first, and the cause of a gap.
     async fn access_events(
         &self,
         job: &Job,
         archives: &mut Archives,
         since: Time,
-    ) -> Result<Vec<Version>, Interrupted> {
+    ) -> Result<(Vec<Version>, Option<String>), Interrupted> {
         let unavailable = |error| Interrupted::unreadable(job, &error);
         // A revocation in this cluster may be seconds old.
         if self.rules.sites == Sites::Named && self.store.check_writable().is_ok() {
@@ -129,7 +131,7 @@ impl RestoreContext {
         let journal = Journal::open(&self.store, &job.site, "", None, self.created)
             .await
             .map_err(unavailable)?;
-        let mut all = vec![];
+        let (mut all, mut gap) = (vec![], None);
         for events in [Events::Deletions, Events::Changes, Events::Creations] {
             let query =
                 Query { events, since, until: None, last_files: Some((MAX_FILES, self.created)) };
@@ -138,9 +140,13 @@ impl RestoreContext {
                     key.group == "apps" || key.group.contains('.') || key.is("", "Namespace");
                 is_access(key) || events == Events::Deletions && is_evidence
             };
-            all.extend(
-                journal.read(archives, query, is_wanted).await.map_err(unavailable)?.versions,
-            );
+            let read = journal.read(archives, query, is_wanted).await.map_err(unavailable)?;
+            all.extend(read.versions);
+            gap = gap.or(read
+                .gaps
+                .into_iter()
+                .find(|it| it.fault != Fault::StalledWriter)
+                .map(|it| it.cause));
         }
 
         // This Restore's own writes change nothing. Resource versions differ between clusters, so the time comes first.
@@ -149,7 +155,7 @@ impl RestoreContext {
                 && it.seen <= self.created.plus_seconds(SLACK_SECONDS)
         });
         all.sort_by_key(|it| (it.seen, it.position()));
-        Ok(all)
+        Ok((all, gap))
     }
 
     /// Returns the archived versions of these objects, and the workloads that may read them.

@@ -46,7 +46,9 @@ impl Repair {
         let has_reverted = !progress.overwritten.is_empty();
 
         match attempt {
-            Ok(verified) => Some(Self { is_complete: verified.left_out == 0, has_reverted }),
+            Ok(verified) => {
+                Some(Self { is_complete: verified.left_out == verified.unchecked, has_reverted })
+            }
             Err(Interrupted::Failed(_)) if has_reverted => {
                 Some(Self { is_complete: false, has_reverted })
             }

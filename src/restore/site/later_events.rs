@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
 use crate::cluster::objects::gaps::Fault;
+use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::journal::archives::Archives;
@@ -25,6 +26,11 @@ const MAX_NAMED: usize = 20;
 /// The objects of a deleted namespace go within this time.
 const EMPTYING_SECONDS: i64 = 120;
 pub const LOST: &str = "added after the last backup; deploy it again";
+
+/// The journal does not have what a controller has created, so any custom resource may be a database.
+pub fn may_run_or_store(key: &ObjectKey) -> bool {
+    key.runs_or_stores() || can_be_marked(&key.group)
+}
 
 #[derive(Default)]
 pub struct LaterEvents {
@@ -65,22 +71,22 @@ impl LaterEvents {
         });
         // The failure of a lost workload already asks for a new deployment.
         let added = Vec::from_iter(self.added.iter().map(ObjectKey::displayed));
-        let lacking = (!added.is_empty() && !self.added.iter().any(ObjectKey::runs_or_stores))
-            .then(|| {
-                let why = format!(
-                    "the backup is older than the addition of {}",
-                    listed(&added, MAX_NAMED)
-                );
-                failure(&plan.name, None, Reason::ChangedSince, why)
-            });
+        let lacking = (!added.is_empty() && !self.added.iter().any(may_run_or_store)).then(|| {
+            let why =
+                format!("the backup is older than the addition of {}", listed(&added, MAX_NAMED));
+            failure(&plan.name, None, Reason::ChangedSince, why)
+        });
         let gap = self.gap.iter().map(|why| failure(&plan.name, None, Reason::JournalGap, why));
         granted.chain(reversed).chain(lacking).chain(gap).collect()
     }
 
     /// A Site is not verified without a workload or a PVC that it had, or with a key that it has given up.
     pub fn failures(&self, plan: &Plan) -> Vec<RestoreFailure> {
-        let lost = self.added.iter().filter(|it| it.runs_or_stores()).take(MAX_NAMED);
+        let lost = self.added.iter().filter(|it| may_run_or_store(it)).take(MAX_NAMED);
         let fail = |key: &ObjectKey| {
+            if !key.runs_or_stores() {
+                return plan.notice(key, Reason::AddedAfterBackup, LOST.to_owned());
+            }
             let version = if key.is_pvc() { "v1" } else { "apps/v1" };
             notice(&plan.name, key, version, Reason::AddedAfterBackup, LOST.to_owned())
         };
@@ -112,10 +118,13 @@ impl RestoreContext {
 
         // Whoever names a Site wants its later deletions reversed.
         if self.rules.sites == Sites::Named {
+            found.gap = plan.index.access.gap.as_ref().map(|cause| {
+                format!("access may have been revoked after the backup, because {cause}")
+            });
             return Ok(found);
         }
 
-        let Access { advanced, revoked, outdated } = &plan.index.access;
+        let Access { advanced, revoked, outdated, .. } = &plan.index.access;
         let is_reversed = |key: &ObjectKey| {
             plan.item(key).is_some()
                 && !advanced.contains_key(key)
@@ -236,13 +245,25 @@ impl RestoreContext {
         };
         let mut added = Vec::from_iter(last.into_values().filter(is_work).map(|it| it.key));
         added.retain(|key| !self.selection.exclude.iter().any(|it| matches(it, key)));
-        added.sort_by_key(|it| !it.runs_or_stores());
+        added.sort_by_key(|it| !may_run_or_store(it));
 
         // The tenant may have been deployed again.
         let mut lost = BTreeSet::new();
         for key in added.into_iter().take(2 * MAX_NAMED) {
-            lost.extend(self.cluster.read_object(&key).await?.is_none().then_some(key));
+            lost.extend((!self.will_stay(&key).await?).then_some(key));
         }
         Ok(lost)
+    }
+
+    /// A dry run can still see the objects of a terminating namespace.
+    async fn will_stay(&self, key: &ObjectKey) -> Result<bool, Interrupted> {
+        let home = key.namespace.iter().map(|it| ObjectKey::new("", "Namespace", None, it));
+        for key in [key.clone()].into_iter().chain(home) {
+            let live = self.cluster.read_object(&key).await?;
+            if live.is_none_or(|(_, it)| it["metadata"]["deletionTimestamp"].is_string()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

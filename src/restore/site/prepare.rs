@@ -40,6 +40,7 @@ fn unchanged(job: &Job, live: &Site, objects: i64) -> VerifiedSite {
         namespaces: vec![],
         objects,
         left_out: 0,
+        unchecked: 0,
         drill: None,
     }
 }
@@ -284,6 +285,7 @@ impl RestoreContext {
             namespaces: status.namespaces.clone(),
             objects: last.objects,
             left_out: last.left_out,
+            unchecked: last.unchecked,
             drill: None,
         })
     }

@@ -174,7 +174,7 @@ impl RestoreContext {
         let volumes = notices.iter().filter(|notice| notice.reason == Reason::DiskMissing.as_str());
         let volumes: Vec<&RestoreFailure> = volumes.collect();
         self.record_missing_event(job, verified, Reason::DiskMissing, "volumes", &volumes).await;
-        let refused: Vec<&RestoreFailure> = refused.iter().collect();
+        let refused = Vec::from_iter(refused.iter().filter(|it| !it.asks_for_a_check()));
         self.record_missing_event(job, verified, Reason::PartiallyFailed, "objects", &refused)
             .await;
     }
@@ -294,7 +294,7 @@ impl RestoreContext {
             let last = json!({
                 "backup": PlanBackup { keep_until_time: None, ..oldest.clone() },
                 "restoreRef": { "name": self.restore }, "restoreUid": self.uid,
-                "objects": verified.objects, "leftOut": verified.left_out,
+                "objects": verified.objects, "leftOut": verified.left_out, "unchecked": verified.unchecked,
                 "verifiedTime": self.cluster.now(),
             });
             let mut status = json!({ "namespaces": namespaces, "restore": null, "lastRestore": last, "missingVolumes": null });

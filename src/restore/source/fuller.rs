@@ -206,7 +206,7 @@ async fn unfinished(
     }
     let site = Api::<Site>::all(ctx.client.clone()).get_opt(&chosen.site.name).await;
     let site = site.map_err(|error| SourceError::Waiting(Reason::Progressing, describe(&error)))?;
-    let last = site.and_then(|site| site.status?.last_restore).filter(|last| last.left_out > 0);
+    let last = site.and_then(|site| site.status?.last_restore).filter(|last| last.missing() > 0);
     let Some(used) = last.and_then(|last| last.backup) else { return Ok(vec![]) };
     let applies =
         is_unused(chosen, &used.location) && held.iter().any(|hold| hold.location == used.location);

@@ -66,6 +66,8 @@ pub struct Selected<'a> {
     pub deleted_earlier: Vec<&'a ObjectKey>,
     /// For a name that was deleted again after its chosen version, the last of those deletions.
     pub later: HashMap<&'a ObjectKey, &'a Version>,
+    /// The Secrets among those whose chosen version may be a key that was given up.
+    pub maybe_rotated: HashSet<&'a ObjectKey>,
     /// The names whose chosen version has replaced an earlier one on purpose, each with the last such deletion.
     pub superseded: HashMap<&'a ObjectKey, &'a Version>,
 }
@@ -143,6 +145,9 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
             && last.instance != chosen.instance
         {
             selected.later.insert(key, last);
+            selected
+                .maybe_rotated
+                .extend(meant::may_be_rotated(chosen, last, facts.versions).then_some(key));
         }
     }
     selected.restored = databases.as_units(&selected.restored);

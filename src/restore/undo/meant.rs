@@ -23,6 +23,17 @@ pub fn superseded<'a>(own: &[&'a Version], all: &[Version]) -> HashSet<&'a str> 
     replaced.map(|it| it[0].instance.uid.as_str()).collect()
 }
 
+/// Whether a tool may have rotated a Secret, although it looks like the replacement of a loss. A controller
+/// writes its own value again anyway.
+pub fn may_be_rotated(first: &Version, last: &Version, all: &[Version]) -> bool {
+    first.key.is("", "Secret")
+        && first.origin == Origin::Deletion
+        && first.release.is_none()
+        && !last.is_controlled
+        && !last.is_restored
+        && !was_lost_with_workload(first, last, all)
+}
+
 fn is_meant(earlier: &Version, later: &Version, all: &[Version]) -> bool {
     if later.key.is_pvc() {
         let is_chosen = later.is_by_hand && !was_lost_with_workload(earlier, later, all);

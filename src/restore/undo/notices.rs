@@ -41,6 +41,19 @@ pub fn doubtful_volumes(site: &Identity, selected: &Selected<'_>) -> Vec<Restore
     chosen.filter_map(doubt).collect()
 }
 
+/// Only the user knows whether the first deletion of a Secret was an accident or a rotation.
+pub fn doubtful_keys(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> {
+    let chosen = selected.restored.iter().filter(|it| selected.maybe_rotated.contains(&it.key));
+    let doubt = |it: &&Version| {
+        let why = format!(
+            "{}. Do so if the first deletion was a rotation",
+            versions(site, it, selected.later[&it.key])
+        );
+        failure(&site.name, None, Reason::SeveralVersions, why)
+    };
+    chosen.map(doubt).collect()
+}
+
 pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> {
     let saved =
         || selected.restored.iter().filter(|it| it.origin == Origin::Backup && !it.key.is_pvc());
@@ -69,7 +82,8 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
         );
         (Reason::Excluded, why)
     });
-    let repeated = selected.restored.iter().filter_map(|chosen| {
+    let certain = selected.restored.iter().filter(|it| !selected.maybe_rotated.contains(&it.key));
+    let repeated = certain.filter_map(|chosen| {
         Some((Reason::SeveralVersions, versions(site, chosen, selected.later.get(&chosen.key)?)))
     });
     let replaced = selected.restored.iter().filter(|it| !it.key.is_pvc()).filter_map(|it| {

@@ -242,6 +242,7 @@ impl<'a> SiteUndo<'a> {
         selected.deleted_earlier.retain(|key| undo.is_selected(key));
         selected.routine.retain(|(key, _)| undo.is_selected(key));
         choice.failures.extend(notices::doubtful_volumes(&self.identity, &selected));
+        choice.failures.extend(notices::doubtful_keys(&self.identity, &selected));
         choice.notices.extend(notices::of_site(&self.identity, &selected));
         let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {

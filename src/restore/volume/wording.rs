@@ -226,6 +226,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         Source::Empty => (ClaimSource::Empty, None, "the PVC gets a new, empty volume".to_owned()),
     };
     let is_stored = source == ClaimSource::Store;
+    let torn = is_stored && copy.is_some_and(|it| it.is_torn());
     let consistency = match source {
         ClaimSource::Snapshot => backup.snapshot.as_ref().map(|it| it.consistency),
         ClaimSource::Store => copy.map(|it| it.consistency),
@@ -268,8 +269,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
                 Command::Rollback { id: &facts.site_id, at, claims: backup.set.clone() }
             )
         }),
-        (is_stored && copy.is_some_and(|it| it.consistency == Some(Consistency::Live)))
-            .then(|| "the copy was read while the volume was in use, so check its data".to_owned()),
+        torn.then(|| "the volume was written to while it was copied, so check its data".to_owned()),
         (is_stored && facts.is_damaged)
             .then(|| "a check has found damage in the repository of that copy".to_owned()),
         (backup.has_failed && matches!(source, ClaimSource::Store | ClaimSource::Snapshot))
@@ -289,6 +289,8 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         source,
         time: data.time,
         newer: data.is_newer,
+        // No workload runs on a PVC that is restored beside the others.
+        torn: torn && wanted.operation != Operation::NewClaim,
         in_use: consistency
             .is_some_and(|it| !matches!(it, Some(Consistency::Stopped | Consistency::Quiesced))),
         unconfirmed: match chosen.source {

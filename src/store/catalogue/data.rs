@@ -72,6 +72,11 @@ pub fn has_shrunk((files, bytes): (i64, i64), (files_now, bytes_now): (i64, i64)
 }
 
 impl CataloguedData {
+    /// Whether its files may be from different moments. A live copy has an inventory only if nothing was written meanwhile.
+    pub fn is_torn(&self) -> bool {
+        self.consistency == Some(Consistency::Live) && self.content.inventory.is_none()
+    }
+
     pub fn has_shrunk_since(&self, earlier: &Self) -> bool {
         has_shrunk(
             (earlier.content.files, earlier.content.bytes),

@@ -9,4 +9,5 @@ mod history;
 mod observe;
 
 pub use act::{backup, save, write, write_objects};
-pub use observe::{find, of_backup, read_backup};
+pub use history::Moment;
+pub use observe::{find, of_missing, read_backup};

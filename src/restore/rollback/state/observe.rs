@@ -24,7 +24,7 @@ use crate::restore::backups;
 use crate::restore::rollback::facts::{Facts, FoundState, original, starts_empty};
 use crate::restore::rollback::outcome::has_data;
 use crate::restore::site::context::RestoreContext;
-use crate::restore::undo::changes::state::{self, Tie, Workload};
+use crate::restore::undo::changes::state::{self, Workload};
 use crate::restore::undo::changes::workloads::{self, may_write};
 
 const KINDS: [(&str, &str); 3] =
@@ -113,18 +113,21 @@ pub async fn find(
     found
         .left
         .retain(|(key, _)| all[key].is_evident(key) && all[key].claims.iter().any(is_replaced));
+    let has_moment =
+        |it: &&(ObjectKey, String)| by_moment.values().any(|all| all.contains_key(&it.0));
+    found.stuck = found.left.iter().filter(has_moment).cloned().collect();
     Ok(found)
 }
 
-/// Plans the state of one object whose `workloads` have no PVC left, and get the data of a backup.
-pub async fn of_backup(
+/// Plans the state of one object whose `workloads` have no PVC left, and get the data of that moment. The inner error says why
+/// its state cannot go back.
+pub async fn of_missing(
     context: &RestoreContext,
     site: &Site,
-    location: &str,
+    moment: &Moment,
     (key, live): (&ObjectKey, Value),
     workloads: &[&Workload],
-) -> Result<Option<RollbackStateObject>> {
-    let moment = &Moment::Backup(location.to_owned());
+) -> Result<Option<Result<RollbackStateObject, String>>> {
     let earlier =
         history::read(context, site, moment, &[(key.clone(), live.clone())].into()).await?;
     let candidate = Candidate {
@@ -135,7 +138,7 @@ pub async fn of_backup(
     };
 
     let planned = plan_object(context, key, &candidate, moment, earlier.get(key)).await?;
-    Ok(planned.ok().flatten())
+    Ok(planned.transpose().filter(|it| it.is_ok() || candidate.is_evident(key)))
 }
 
 /// The inner error says why the state cannot go back.
@@ -273,14 +276,13 @@ async fn candidates(
                 let claim = ObjectKey::new("", "PersistentVolumeClaim", Some(namespace), name);
                 closest.iter().any(|it| it.has_claim(&claim))
             };
-            // A workload without PVCs can have state too.
-            let tie = closest.first().and_then(|it| it.tie_to(&key, &live));
-            let is_anothers = facts.workloads.iter().any(|it| {
-                let name = &it.precondition.name;
-                it.namespace == key.namespace
-                    && state::is_named_after(&key, name)
-                    && Some(Tie::Name(name.len())) > tie
-            });
+            let neighbours = facts.workloads.iter().filter(|it| it.namespace == key.namespace);
+            let is_anothers = state::is_anothers(
+                &key,
+                &live,
+                &closest,
+                neighbours.map(|it| &it.precondition.name),
+            );
             if is_anothers || !planned.iter().any(is_its) {
                 continue;
             }

@@ -188,6 +188,7 @@ pub async fn verify(
         namespaces,
         objects: count,
         left_out: i64::try_from(created.refused.len() + failures.len()).unwrap_or(i64::MAX),
+        unchecked: 0,
         drill: None,
     };
     Ok(ReadBack {

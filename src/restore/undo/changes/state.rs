@@ -110,6 +110,17 @@ pub fn closest<'a>(all: &[&'a Workload], key: &ObjectKey, object: &Value) -> Vec
     all.iter().copied().filter(|it| it.tie_to(key, object) == best).collect()
 }
 
+/// Whether another workload, which may have no PVC, fits the object's name better than the `closest` ones do.
+pub fn is_anothers<'a>(
+    key: &ObjectKey,
+    object: &Value,
+    closest: &[&Workload],
+    mut names: impl Iterator<Item = &'a String>,
+) -> bool {
+    let tie = closest.first().and_then(|it| it.tie_to(key, object));
+    names.any(|name| is_named_after(key, name) && Some(Tie::Name(name.len())) > tie)
+}
+
 pub struct Facts<'a> {
     pub key: &'a ObjectKey,
     /// The object at the start of the period.

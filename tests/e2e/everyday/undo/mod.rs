@@ -10,6 +10,7 @@ mod changes;
 mod churn;
 mod closing;
 mod consent;
+mod doubts;
 mod entries;
 mod fences;
 mod from_backup;

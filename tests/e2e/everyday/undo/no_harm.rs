@@ -121,6 +121,28 @@ async fn recorded_state_goes_back_only_with_its_volumes() {
         assert_eq!(state(), json!(["first", "acme-disk"]));
     }
 
+    // The replacement is deleted too, so its record describes no disk that the undo returns.
+    let undo = undo_from_now();
+    recreate("brief");
+    office.kubectl("delete sts/db pvc/data-db-0 -n acme");
+    office.admin.wait_until("pv brief", "its release", |it| it["status"]["phase"] == "Released");
+    // A workload without a PVC has kept running, and has its own record.
+    office.kubectl("create deployment db-worker -n acme --image=worker");
+    undo_from_now();
+    let lock = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db-worker-lock", "annotations": {"holder": "a"}}});
+    let apply = "apply --server-side -n acme --field-manager=elector -f -";
+    office.admin.with_input(apply, &lock.to_string()).expect_ok();
+    office.run("oncall", &format!("{undo} --dry-run"), 0, &["db-config"]);
+    for _ in 0..2 {
+        office.run("oncall", &format!("{undo} --yes"), 0, &[]);
+        assert_eq!(state(), json!(["first", "acme-disk"]));
+    }
+
+    assert_eq!(
+        office.admin.get("cm db-worker-lock -n acme")["metadata"]["annotations"]["holder"],
+        "a"
+    );
+
     // This time, the old volume is gone before the undo.
     let undo = undo_from_now() + " --changes";
     recreate("third");

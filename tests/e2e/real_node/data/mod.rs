@@ -9,6 +9,7 @@ mod drills;
 mod erasure;
 mod fleet;
 mod ledger;
+mod live_copies;
 mod lost_disks;
 mod new_cluster;
 mod no_harm;

@@ -118,7 +118,11 @@ async fn the_pvcs_of_a_pod_come_from_one_backup_and_from_about_one_time() {
         &["different backups", "late has its data"],
     );
     let time = &refusal.split_once("add --at ").expect("a time").1[..20];
-    restorer.expect_line(&format!("restore site site-acme --at {time}"), 0, &[]);
+    restorer.expect_line(
+        &format!("restore site site-acme --at {time}"),
+        3,
+        &["may not fit each other"],
+    );
     assert_eq!(in_files(&stage, "acme", "cat /files/text /wal/text"), "good\ngood");
 
     step("a stopped workload needs no warning");

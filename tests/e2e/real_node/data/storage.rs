@@ -46,7 +46,11 @@ async fn retaining_classes_quotas_and_several_volumes_change_nothing() {
     stage.expect_no_leak();
 
     step("all three come back, in another class that keeps its policy");
-    stage.restorer.expect_run(&with("--storage-class=standard=kept"), 0, &[]);
+    stage.restorer.expect_run(
+        &with("--storage-class=standard=kept"),
+        3,
+        &["may not fit each other"],
+    );
     assert_eq!(in_files(&stage, "acme", "cat /files/text /more/text; ls /empty"), "first\nsecond");
     let volume = admin.get(&format!("pv {}", stage.volume_of("acme", "more").0));
     assert_eq!(volume["spec"]["persistentVolumeReclaimPolicy"], "Retain");

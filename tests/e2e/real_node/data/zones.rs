@@ -54,8 +54,8 @@ async fn movers_reach_their_volumes_in_any_zone_and_a_full_one_grows() {
     in_files(&stage, "acme", "rm /b/text /c/text");
     stage.restorer.expect_line(
         "rollback site-acme --claim=acme/b --claim=acme/c --backup=five --yes",
-        0,
-        &[],
+        3,
+        &["may not fit each other"],
     );
     let read = "cat /files/text /[a-d]/text";
     assert_eq!(in_files(&stage, "acme", read), names.join("\n"));
@@ -72,7 +72,7 @@ async fn movers_reach_their_volumes_in_any_zone_and_a_full_one_grows() {
 
     step("a restore keeps a Pod's volumes in one zone, and provides a larger volume");
     stage.lose_namespaces(&["acme", "bolt"]);
-    stage.restorer.expect_run(&["restore", "all", "--from=store"], 0, &[]);
+    stage.restorer.expect_run(&["restore", "all", "--from=store"], 3, &["may not fit each other"]);
     assert_eq!(in_files(&stage, "acme", read), names.join("\n"));
     assert_eq!(in_files(&stage, "bolt", "sha256sum /files/image"), digest);
     assert_eq!(admin.get("pvc files -n bolt")["status"]["capacity"]["storage"], "5Mi");

@@ -226,5 +226,18 @@ fn run_plugin(stage: &Stage, site: &str, line: &str) -> Answer {
     let output = run(&digest.map_or(line.to_owned(), |it| format!("{line} --confirm={it}")));
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     eprintln!("         {site}: {line}: {}", output.status);
-    Answer { is_success: output.status.success(), text: format!("{site}: {line}\n{text}") }
+    let is_success = output.status.success() || only_asks_for_a_check(stage, &text);
+    Answer { is_success, text: format!("{site}: {line}\n{text}") }
+}
+
+/// The Pod has two PVCs, so a recovery from a backup in use does all its work and then exits with 3.
+fn only_asks_for_a_check(stage: &Stage, output: &str) -> bool {
+    let words = Vec::from_iter(output.split(|it: char| !it.is_alphanumeric() && it != '-'));
+    let all = stage.admin.get("restores");
+    let named =
+        elements(&all["items"]).iter().filter(|it| words.contains(&text(&it["metadata"]["name"])));
+    let failures = Vec::from_iter(named.flat_map(|it| elements(&it["status"]["failures"])));
+    output.contains("may not fit each other")
+        && !failures.is_empty()
+        && failures.iter().all(|it| it["reason"] == "SavedSeparately")
 }
