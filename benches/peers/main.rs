@@ -181,11 +181,15 @@ async fn run(mut process: Process, job: impl Future<Output = Result<()>>) -> Res
 }
 
 fn operator(binary: &Path, sandbox: &Sandbox, s3: &S3) -> Result<Process> {
+    let keys = sandbox.dir().join("bench-keys");
+    fs::create_dir_all(&keys)?;
+    fs::copy(format!("{KEYS}/test-age-identity.txt"), keys.join("identity.txt"))?;
+    fs::copy(format!("{KEYS}/test-signing-key.pem"), keys.join("signing.pem"))?;
+
     let command = vec![
         binary.display().to_string(),
         "run".to_owned(),
-        format!("--age-identity-file={KEYS}/test-age-identity.txt"),
-        format!("--signing-key-file={KEYS}/test-signing-key.pem"),
+        format!("--keys-dir={}", keys.display()),
         format!("--kubeconfig={}", sandbox.operator_kubeconfig().display()),
         format!("--listen={}", free_address()?),
         "--store-url=s3://backups/reprieve".to_owned(),
