@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::kinds::Reason;
 use crate::kinds::format::with_command;
+use crate::kinds::reason::Reason;
 use crate::kinds::references::NamespaceRef;
 use crate::kinds::time::Time;
 
