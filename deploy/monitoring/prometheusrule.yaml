@@ -359,7 +359,7 @@ spec:
           is announced at least a week ahead.
         runbook: docs/runbooks/disks-to-be-released.md
         runbook_url: docs/runbooks/disks-to-be-released.md
-        summary: "{{ $value }} retained volumes and snapshots will soon be released"
+        summary: "{{ $value }} retained volumes and snapshots will soon expire"
       expr: max(reprieve_kept_disks{state="announced"}) > 0
       labels:
         severity: warning

@@ -50,7 +50,7 @@ spec:
         - secretRef:
             name: reprieve-store
             optional: true
-        image: reprieve:0.7.0
+        image: reprieve:0.8.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           httpGet:

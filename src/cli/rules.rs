@@ -345,7 +345,7 @@ pub fn rules() -> Vec<Rule> {
             expr: r#"max(reprieve_kept_disks{state="announced"}) > 0"#.to_owned(),
             pending: "",
             severity: "warning",
-            summary: "{{ $value }} retained volumes and snapshots will soon be released",
+            summary: "{{ $value }} retained volumes and snapshots will soon expire",
             description: "The last backup that needed them has expired, so their original reclaim or \
                  deletion policy will be restored. If that policy is Delete, an unbound volume is \
                  then deleted permanently. Their events and annotations give the release time, \

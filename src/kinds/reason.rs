@@ -591,7 +591,7 @@ reasons! {
         "No action is needed if the data can be deleted. To keep a volume, run `kubectl annotate \
          pv NAME reprieve.dev/keep-disk=\"REASON\"`. See docs/runbooks/disks-to-be-released.md."
     ),
-    /// The announced release of a retained volume or snapshot was withdrawn, because it is needed
+    /// The announced expiry of a retained volume or snapshot was withdrawn, because it is needed
     /// again.
     DiskReleaseWithdrawn: None,
     /// The previous policy of a retained volume or snapshot was restored, as announced.

@@ -40,7 +40,7 @@ pub enum Command {
         #[command(flatten)]
         review: rollback::Review,
     },
-    /// Release volumes now. This deletes their data, unless their own reclaim policy is Retain or another
+    /// Let volumes expire now. This deletes their data, unless their own reclaim policy is Retain or another
     /// PersistentVolume names the same disk.
     ///
     /// It needs the verb `weaken` on the Site's DeletionPolicy, which the role reprieve-policy-admin has.
@@ -246,19 +246,19 @@ async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Ex
             exit = Exit::Unsuccessful;
         } else if original_policy.as_deref() == Some("Retain") {
             say!(
-                "{volume} is released. Its own reclaim policy is Retain, so delete it and its disk yourself."
+                "{volume} has expired. Its own reclaim policy is Retain, so delete it and its disk yourself."
             );
         } else if after.as_ref().is_some_and(|it| it.is_retained) {
             say!(
-                "{volume} is released, but keeps the policy Retain, because another volume may use its disk. \
+                "{volume} has expired, but keeps the policy Retain, because another volume may use its disk. \
                  To remove only this PersistentVolume, run: kubectl delete pv {volume}"
             );
         } else if after.is_some_and(|it| it.claim_uid.is_none()) {
             say!(
-                "{volume} is released, and stays available. To remove it, run: kubectl delete pv {volume}"
+                "{volume} has expired, and stays available. To remove it, run: kubectl delete pv {volume}"
             );
         } else {
-            say!("{volume} is released, and Kubernetes deletes it.");
+            say!("{volume} has expired, and Kubernetes deletes it.");
         }
     }
     print_value(&chosen)?;

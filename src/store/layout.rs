@@ -154,6 +154,8 @@ pub const NAMED_REQUESTS: &str = "ledger/request-names";
 pub const ENDED_RESTORES: &str = "ledger/restores";
 
 pub const DISKS: &str = "disks";
+/// No Site's ID has this segment, and the entries of the ledger are one level higher.
+pub const KEPT_SNAPSHOTS: &str = "disks/_kept/snapshots";
 
 pub const SHARED: &str = "shared";
 

@@ -7,10 +7,10 @@ spec:
   destination: {server: "https://kubernetes.default.svc"}
   source:
     repoURL: https://git.example.com/mirrors/reprieve
-    targetRevision: v0.7.0
+    targetRevision: v0.8.0
     path: deploy
     kustomize:
-      images: ["reprieve=REGISTRY/reprieve:0.7.0"]
+      images: ["reprieve=REGISTRY/reprieve:0.8.0"]
       # Before Kubernetes 1.36, add: components: [before-1.36]
   syncPolicy:
     automated: {prune: true, selfHeal: true}

@@ -4,5 +4,5 @@ kind: GitRepository
 metadata: {name: reprieve, namespace: flux-system}
 spec:
   url: https://git.example.com/mirrors/reprieve
-  ref: {tag: v0.7.0}
+  ref: {tag: v0.8.0}
   interval: 1h

@@ -118,5 +118,5 @@ items:
       retryInterval: 1m
       prune: true
       deletionPolicy: Orphan
-      images: [{name: reprieve, newName: REGISTRY/reprieve, newTag: 0.7.0}]
+      images: [{name: reprieve, newName: REGISTRY/reprieve, newTag: 0.8.0}]
       # Before Kubernetes 1.36, add: components: [before-1.36]

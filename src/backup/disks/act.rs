@@ -32,7 +32,9 @@ pub async fn apply(
             match (step, &facts.tenant) {
                 (Step::Forget, _) => {}
                 (Step::Pin(name), _) => pin(ctx, &name).await?,
-                (Step::TakeOver(form), Some(tenant)) if take_over(ctx, tenant, &form).await? => {
+                (Step::TakeOver(form), Some(tenant))
+                    if take_over(ctx, store, tenant, &form).await? =>
+                {
                     taken.push(*form);
                 }
                 _ => remaining.push(disk.clone()),
@@ -68,11 +70,11 @@ async fn pin(ctx: &Context, name: &str) -> Result<()> {
 }
 
 /// Returns whether the disk has an object now. It is safe to repeat.
-async fn take_over(ctx: &Context, tenant: &Tenant, disk: &Disk) -> Result<bool> {
+async fn take_over(ctx: &Context, store: &Store, tenant: &Tenant, disk: &Disk) -> Result<bool> {
     match disk {
         Disk::Requested { .. } => return Ok(false),
         Disk::Snapshot(snapshot) => {
-            lifetime::import_expired(ctx, &tenant.id, "unknown", snapshot).await?;
+            lifetime::import_expired(ctx, store, &tenant.id, "unknown", snapshot).await?;
             // An erasure may wait only for this snapshot.
             ctx.erase_ordered.notify_one();
         }

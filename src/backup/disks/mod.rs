@@ -11,12 +11,15 @@ pub mod successor;
 mod vanished;
 
 use futures::{StreamExt as _, stream};
+use kube::Api;
+use kube::api::{DynamicObject, PartialObjectMeta};
 
 use self::observe::{Cluster, failed};
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours};
 use crate::cluster::objects::hold_record::OriginalState;
-use crate::cluster::{Context, Result};
-use crate::kinds::names::LABEL_KEPT;
+use crate::cluster::runtime::own_lists::PAGE;
+use crate::cluster::{Context, During, Pages, Result, is_not_found};
+use crate::kinds::names::{ANNOTATION_KEEP_DISK, LABEL_KEPT, LABEL_SNAPSHOT_FOR};
 use crate::snapshots::api;
 use crate::snapshots::objects::catalogued;
 use crate::store::Store;
@@ -29,7 +32,32 @@ const SITES_IN_FLIGHT: usize = 8;
 pub async fn sweep(ctx: &Context, store: &Store) -> Result<()> {
     let files = store.disk_files(None).await.map_err(failed)?;
     let recorded = record_retained_snapshots(ctx, store, &files).await;
-    settle(ctx, store, files).await.and(recorded)
+    let kept = record_kept_snapshots(ctx, store).await;
+    settle(ctx, store, files).await.and(recorded).and(kept)
+}
+
+/// Mirrors the annotation `keep-disk` of the operator's snapshots, which the next cluster would otherwise delete.
+async fn record_kept_snapshots(ctx: &Context, store: &Store) -> Result<()> {
+    let is_recorded = store.kept_snapshots().await.map_err(failed)?;
+    let mut changed = vec![];
+    let compare = |content: PartialObjectMeta<DynamicObject>| {
+        let name = content.metadata.name.unwrap_or_default();
+        let annotations = content.metadata.annotations.unwrap_or_default();
+        let is_kept = annotations.contains_key(ANNOTATION_KEEP_DISK);
+        if is_kept != is_recorded(&name) {
+            changed.push((name, is_kept));
+        }
+    };
+
+    let contents = Api::all_with(ctx.client.clone(), &content_kind().resource);
+    match Pages::of(PAGE).labels(LABEL_SNAPSHOT_FOR).visit_metadata(&contents, compare).await {
+        Err(error) if is_not_found(&error) => {}
+        listed => listed.during("list VolumeSnapshotContents")?,
+    }
+    for (name, is_kept) in changed {
+        store.set_snapshot_kept(&name, is_kept).await.map_err(failed)?;
+    }
+    Ok(())
 }
 
 /// Records the tenants' own snapshots that a hold has retained. No other cluster deletes them, so they name no store.

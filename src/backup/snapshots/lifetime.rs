@@ -73,7 +73,7 @@ pub async fn expire(
                 let mut taken = ledger_entry(&ctx.cluster_id().await?, entry, snapshot);
                 taken.is_taken_over = true;
                 record(store, entry, &taken).await?;
-                import_expired(ctx, &entry.site.id, &entry.backup, snapshot).await?;
+                import_expired(ctx, store, &entry.site.id, &entry.backup, snapshot).await?;
             }
             _ => leave(store, entry, snapshot).await?,
         }
@@ -91,13 +91,29 @@ fn expired_marks(site_id: &str, owner: &Owner) -> Value {
 /// Creates a content for a snapshot of another cluster. The expiry deletes it unless a backup names it.
 pub async fn import_expired(
     ctx: &Context,
+    store: &Store,
     site_id: &str,
     backup: &str,
     snapshot: &CataloguedSnapshot,
 ) -> Result<()> {
     let owner = Owner::backup(backup, snapshot.backup_uid.as_deref().unwrap_or_default());
-    let marks = expired_marks(site_id, &owner);
-    staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &marks).await.map(drop)
+    import(ctx, store, &owner, snapshot, expired_marks(site_id, &owner)).await
+}
+
+/// Creates the content of a snapshot again, with the annotation `keep-disk` if it had that.
+async fn import(
+    ctx: &Context,
+    store: &Store,
+    owner: &Owner,
+    snapshot: &CataloguedSnapshot,
+    mut metadata: Value,
+) -> Result<()> {
+    let is_kept = store.is_snapshot_kept(&snapshot.content).await;
+    if is_kept.map_err(|error| Error::other("check whether a snapshot must be kept", error))? {
+        metadata["annotations"][names::ANNOTATION_KEEP_DISK] =
+            json!("an earlier object for this snapshot had this annotation");
+    }
+    staging::import(&ctx.client, owner, &snapshot.content, snapshot, &metadata).await.map(drop)
 }
 
 fn ledger_entry(cluster: &str, entry: &CatalogueEntry, snapshot: &CataloguedSnapshot) -> DiskEntry {
@@ -158,14 +174,7 @@ pub async fn check(ctx: &Context, store: &Store, backup: &Backup) -> Result<Avai
             && api::content(&ctx.client, &snapshot.content).await?.is_none()
         {
             let labels = json!({ "labels": { (names::LABEL_KEPT): entry.site.name } });
-            staging::import(
-                &ctx.client,
-                &owner_of(&entry, snapshot),
-                &snapshot.content,
-                snapshot,
-                &labels,
-            )
-            .await?;
+            import(ctx, store, &owner_of(&entry, snapshot), snapshot, labels).await?;
         }
         result = match (result, found) {
             (missing @ Availability::Missing(_), _) => missing,

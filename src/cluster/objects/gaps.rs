@@ -306,7 +306,7 @@ impl Coverage {
         earlier.chain(excluded).collect()
     }
 
-    fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
+    pub fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
         let mut all = vec![];
         for (kind, watch) in self.kinds.iter().filter(|(_, it)| it.is_interrupted()) {
             let cause = format!("the watch of {kind} is interrupted");

@@ -50,7 +50,7 @@ metrics! {
         /// Closed gates of open DeletionRequests, by condition and reason
         gates: Family<Gate, Gauge> = "closed_gates",
         /// PersistentVolumes and VolumeSnapshotContents retained for Sites at the last check, by
-        /// state: kept, or announced for release
+        /// state: kept, or announced to expire
         pub kept_disks: Family<KeptDisk, Gauge> = "kept_disks",
         /// 1 if files have vanished from the backup store and that is not resolved, otherwise 0
         pub store_emptied: Gauge = "store_emptied",

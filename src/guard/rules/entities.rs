@@ -125,7 +125,7 @@ pub(super) fn finalizers() -> GuardPolicy {
             explain: "'the finalizer $FINALIZER of ' + request.kind.kind + ' ' + request.name + ' can be '
                 + (variables.before ? 'removed' : 'added') + ' only by the operator. '
                 + (request.kind.kind == 'DeletionRequest'
-                    ? 'It is removed after the hold is released. To cancel the request: kubectl \
+                    ? 'It is removed after the hold has ended. To cancel the request: kubectl \
                        delete dreq ' + request.name + ' --wait=false'
                     : request.kind.kind == 'RestoreDrill'
                     ? 'It is present during a run and is removed after the cleanup. To check the \

@@ -12,7 +12,7 @@ metrics! {
         volumes: Gauge = "bin_volumes",
         /// The capacity of those volumes
         bytes: Gauge = "bin_bytes",
-        /// The earliest time at which one of those volumes is released, or 0 if none has such a time
+        /// The earliest time at which one of those volumes expires, or 0 if none has such a time
         next_expiry: Gauge = "bin_next_expiry_timestamp_seconds",
     } {}
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::journal::facts::{Origin, SCRIPT_SECONDS, Version};
@@ -22,6 +23,18 @@ pub struct Access {
     pub outdated: BTreeMap<ObjectKey, &'static str>,
     /// Why the journal may lack some of these events.
     pub gap: Option<String>,
+    /// The outages of this cluster's journal that concern permissions or keys.
+    pub outages: Vec<Gap>,
+    /// The objects whose deletion the journal has seen.
+    pub deleted: BTreeSet<ObjectKey>,
+}
+
+impl Access {
+    /// Returns an outage in which a missing grant was deleted. That may have been a revocation.
+    pub fn outage_of(&self, missing: &ObjectKey) -> Option<&Gap> {
+        let is_unseen = is_access(missing) && !self.deleted.contains(missing);
+        self.outages.iter().find(|it| is_unseen && it.concerns(missing))
+    }
 }
 
 pub fn is_access(key: &ObjectKey) -> bool {

@@ -38,7 +38,10 @@ pub async fn list(
 ) -> Answer<()> {
     let mut attempts = 0;
     let (live, prepared) = loop {
-        let live = context.live(job).await?;
+        let live = match existing.sites.get(&job.site.name) {
+            Some(listed) if attempts == 0 => Some(listed.clone()),
+            _ => context.live(job).await?,
+        };
         attempts += 1;
         match Box::pin(context.prepare(job, live.clone(), existing)).await {
             // The Site's controller may have written its status between the read and the checked write.

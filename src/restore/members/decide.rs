@@ -73,7 +73,9 @@ impl Pod {
 struct Member<'a> {
     workload: &'a Outline,
     key: ObjectKey,
+    ordinal: Option<i64>,
     pod: Pod,
+    /// The PVCs that no other workload uses.
     disks: Vec<(&'a ObjectKey, &'a Disk)>,
 }
 
@@ -82,9 +84,15 @@ impl Member<'_> {
         self.disks.iter().find_map(|it| it.1.saved())
     }
 
-    /// Reports a member whose own PVCs, such as its data and its log, were saved one after another while it wrote.
-    fn torn(&self, site: &str) -> Option<RestoreFailure> {
-        let in_use = self.disks.iter().filter(|it| it.1.saved().is_some_and(|it| it.in_use));
+    fn mounts(&self, claim: &ObjectKey) -> bool {
+        let owner = self.workload.ordinal_of(claim);
+        self.workload.runs_on(claim) && (owner.is_none() || owner == self.ordinal)
+    }
+
+    /// Reports a member whose PVCs, such as its data and its log, were saved one after another while it wrote.
+    fn torn(&self, facts: &Facts) -> Option<RestoreFailure> {
+        let in_use = facts.disks.iter().filter(|it| it.1.saved().is_some_and(|it| it.in_use));
+        let in_use = in_use.filter(|it| self.mounts(it.0));
         let names = Vec::from_iter(in_use.map(|it| it.0.name.clone()));
         if names.len() < 2 {
             return None;
@@ -95,7 +103,7 @@ impl Member<'_> {
              Check its data. If they need not fit, add --accept-data-loss the next time",
             listed(&names, MAX_NAMED)
         );
-        Some(failure(site, Some(self.key.to_string()), Reason::SavedSeparately, why))
+        Some(failure(&facts.site, Some(self.key.to_string()), Reason::SavedSeparately, why))
     }
 
     /// The Pods of a Deployment share their PVCs, so none of them can be rebuilt from another.
@@ -106,23 +114,28 @@ impl Member<'_> {
     }
 }
 
-/// Returns the Pods of StatefulSets and of operators, and the other workloads, each with the PVCs that only it uses.
+/// Returns the Pods of StatefulSets and of operators, and the other workloads that have a PVC.
 fn members(facts: &Facts) -> Vec<Member<'_>> {
     let mut all: BTreeMap<ObjectKey, Member<'_>> = BTreeMap::new();
     for (claim, disk) in facts.disks.iter().filter(|it| facts.tenant.0.contains_key(it.0)) {
         let users = Vec::from_iter(facts.tenant.all(Role::Workload).filter(|it| it.runs_on(claim)));
-        let [workload] = users[..] else { continue };
-        let key = match workload.ordinal_of(claim) {
-            Some(ordinal) => {
-                let name = format!("{}-{ordinal}", workload.key.name);
-                ObjectKey::new("", "Pod", claim.namespace.as_deref(), &name)
-            }
-            None => workload.key.clone(),
-        };
+        for &workload in &users {
+            let ordinal = workload.ordinal_of(claim);
+            let key = match ordinal {
+                Some(ordinal) => {
+                    let name = format!("{}-{ordinal}", workload.key.name);
+                    ObjectKey::new("", "Pod", claim.namespace.as_deref(), &name)
+                }
+                None => workload.key.clone(),
+            };
 
-        let pod = facts.pods.get(&key).copied().unwrap_or_default();
-        let member = Member { workload, key: key.clone(), pod, disks: vec![] };
-        all.entry(key).or_insert(member).disks.push((claim, disk));
+            let pod = facts.pods.get(&key).copied().unwrap_or_default();
+            let member = Member { workload, key: key.clone(), ordinal, pod, disks: vec![] };
+            let member = all.entry(key).or_insert(member);
+            if users.len() == 1 {
+                member.disks.push((claim, disk));
+            }
+        }
     }
     all.into_values().collect()
 }
@@ -138,7 +151,7 @@ pub fn to_rebuild(facts: &Facts) -> Vec<RestoreFailure> {
         let stays = |it: &&Member<'_>| {
             rebuilds.iter().all(|of| of.command.is_none() || of.object != Some(it.key.to_string()))
         };
-        let torn = Vec::from_iter(group.iter().filter(stays).filter_map(|it| it.torn(&facts.site)));
+        let torn = Vec::from_iter(group.iter().filter(stays).filter_map(|it| it.torn(facts)));
         failures.extend(rebuilds.into_iter().chain(torn));
     }
 

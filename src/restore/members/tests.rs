@@ -70,6 +70,27 @@ fn facts(states: &[&str], templates: &[&str]) -> Facts {
     }
 }
 
+fn add_claim(facts: &mut Facts, name: &str, state: &str) {
+    let key = ObjectKey::of_claim(&format!("a/{name}"));
+    facts.tenant.0.extend(Outline::of(&key, &claim(state)).map(|it| (key.clone(), it)));
+    facts.disks.insert(key, Disk::of(&claim(state), at(START), at(BACKUP)));
+}
+
+fn add_workload(facts: &mut Facts, key: &str, claims: &[impl AsRef<str>], templates: &[&str]) {
+    let key: ObjectKey = key.parse().unwrap();
+    let volumes =
+        claims.iter().map(|it| json!({"persistentVolumeClaim": {"claimName": it.as_ref()}}));
+    let templates = templates.iter().map(|it| json!({"metadata": {"name": it}}));
+    let live = json!({
+        "apiVersion": "apps/v1", "kind": key.kind, "metadata": {"name": key.name, "namespace": "a"},
+        "spec": {
+            "replicas": 1, "template": {"spec": {"volumes": Vec::from_iter(volumes)}},
+            "volumeClaimTemplates": Vec::from_iter(templates),
+        },
+    });
+    facts.tenant.0.extend(Outline::of(&key, &live).map(|it| (key, it)));
+}
+
 #[test]
 fn all_but_the_best_member_are_rebuilt() {
     for (states, expected) in [
@@ -119,22 +140,27 @@ fn a_deployment_is_not_verified_if_its_data_is_not_from_one_instant() {
         (&["torn snapshot"], &["PersistentVolumeClaim/a/disk0"]),
     ] {
         let mut facts = facts(&[], &[]);
-        let mut volumes = vec![];
-        for (number, state) in states.iter().enumerate() {
-            let key = ObjectKey::of_claim(&format!("a/disk{number}"));
-            volumes.push(json!({"persistentVolumeClaim": {"claimName": key.name}}));
-            facts.tenant.0.extend(Outline::of(&key, &claim(state)).map(|it| (key.clone(), it)));
-            facts.disks.insert(key, Disk::of(&claim(state), at(START), at(BACKUP)));
-        }
-        let key: ObjectKey = "Deployment.apps/a/db".parse().unwrap();
-        let live = json!({
-            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "db", "namespace": "a"},
-            "spec": {"replicas": 1, "template": {"spec": {"volumes": volumes}}},
-        });
-        facts.tenant.0.extend(Outline::of(&key, &live).map(|it| (key, it)));
+        let claims = Vec::from_iter((0..states.len()).map(|number| format!("disk{number}")));
+        claims.iter().zip(states).for_each(|(name, state)| add_claim(&mut facts, name, state));
+        add_workload(&mut facts, "Deployment.apps/a/db", &claims, &[]);
 
         let failures = to_rebuild(&facts);
         assert!(failures.iter().all(|it| it.reason == "SavedSeparately" && it.command.is_none()));
         assert_eq!(Vec::from_iter(failures.iter().filter_map(|it| it.object.as_deref())), expected);
     }
+}
+
+#[test]
+fn a_shared_pvc_counts_for_each_pod_that_has_another_one() {
+    let mut facts = facts(&[], &[]);
+    for name in ["uploads", "index", "data-db-0"] {
+        add_claim(&mut facts, name, "snapshot");
+    }
+    add_workload(&mut facts, "Deployment.apps/a/web", &["uploads"], &[]);
+    add_workload(&mut facts, "Deployment.apps/a/search", &["uploads", "index"], &[]);
+    add_workload(&mut facts, "StatefulSet.apps/a/db", &["uploads"], &["data"]);
+
+    let failures = to_rebuild(&facts);
+    let objects = Vec::from_iter(failures.iter().filter_map(|it| it.object.as_deref()));
+    assert_eq!(objects, ["Pod/a/db-0", "Deployment.apps/a/search"]);
 }

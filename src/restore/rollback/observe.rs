@@ -179,7 +179,7 @@ pub async fn observe(
             Ok(found) if !found.stuck.is_empty() && !facts.restore.spec.accept_data_loss => {
                 let (key, cause) = &found.stuck[0];
                 let why = format!(
-                    "the state in {key} cannot go back with the volumes, because {cause}. To replace them anyway, add --accept-data-loss"
+                    "the state in {key} cannot go back with the volumes, because {cause}. Try again if that cause can pass. To replace them anyway, add --accept-data-loss"
                 );
                 facts.source = Some(Err(SourceError::Refused(Reason::RollbackRefused, why)))
             }

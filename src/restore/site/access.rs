@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
-use crate::cluster::objects::gaps::Fault;
+use crate::cluster::objects::gaps::{Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::Content;
 use crate::journal::archives::Archives;
@@ -40,9 +40,12 @@ impl RestoreContext {
         }
 
         let mut archives = Archives::default();
-        let events;
-        (events, access.gap) = self.access_events(job, &mut archives, since).await?;
+        access.outages = self.journal_outages(job, since).await;
+        let (events, unread) = self.access_events(job, &mut archives, since).await?;
+        access.gap = unread.or(access.outages.first().map(|it| it.cause.clone()));
+
         let deletions = Vec::from_iter(events.iter().filter(|it| it.origin == Origin::Deletion));
+        access.deleted = deletions.iter().map(|it| it.key.clone()).filter(is_access).collect();
         let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for event in events.iter().filter(|it| is_access(&it.key) && it.release.is_none()) {
             by_key.entry(&event.key).or_default().push(event);
@@ -113,6 +116,22 @@ impl RestoreContext {
         Ok(access)
     }
 
+    /// Waits for the journal, because a revocation in this cluster may be seconds old.
+    async fn journal_outages(&self, job: &Job, since: Time) -> Vec<Gap> {
+        if self.rules.sites != Sites::Named || self.store.check_writable().is_err() {
+            return vec![];
+        }
+
+        let settled =
+            || async { settle(&self.cluster, &self.store, Events::Changes).await.ok().flatten() };
+        let Some(coverage) = self.journal_settled.get_or_init(settled).await else { return vec![] };
+        let mut outages = coverage.interruptions(&job.site.name, since, self.created);
+        let has_access =
+            |kind: &str| kind == "Secret" || kind.ends_with(".rbac.authorization.k8s.io");
+        outages.retain(|it| it.needs_backup() && it.kind.as_deref().is_none_or(has_access));
+        outages
+    }
+
     /// Returns the events of permissions and keys, and the deletions that show an accident, oldest first, and the cause of a gap.
     async fn access_events(
         &self,
@@ -121,13 +140,6 @@ impl RestoreContext {
         since: Time,
     ) -> Result<(Vec<Version>, Option<String>), Interrupted> {
         let unavailable = |error| Interrupted::unreadable(job, &error);
-        // A revocation in this cluster may be seconds old.
-        if self.rules.sites == Sites::Named && self.store.check_writable().is_ok() {
-            let settled =
-                || async { _ = settle(&self.cluster, &self.store, Events::Changes).await };
-            self.journal_settled.get_or_init(settled).await;
-        }
-
         let journal = Journal::open(&self.store, &job.site, "", None, self.created)
             .await
             .map_err(unavailable)?;

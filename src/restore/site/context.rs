@@ -19,6 +19,7 @@ use super::stage::Stages;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::disks::index::VolumeIndex;
+use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::data::Movers;
@@ -83,8 +84,8 @@ pub struct RestoreContext {
     pub confirmed: Option<Arc<Writes>>,
     pub turns: Turns,
     pub addresses: Addresses,
-    /// Set once the journal has the events from before this Restore.
-    pub journal_settled: Arc<OnceCell<()>>,
+    /// What the journal covers, once it has the events from before this Restore.
+    pub journal_settled: Arc<OnceCell<Option<Arc<Coverage>>>>,
     /// The controller's cache.
     pub restores:
         kube::runtime::reflector::Store<kube::core::DeserializeGuard<crate::kinds::Restore>>,

@@ -8,6 +8,7 @@ use super::context::RestoreContext;
 use crate::cluster::objects::gaps::Fault;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::journal::archives::Archives;
 use crate::journal::details::Writer;
@@ -91,7 +92,7 @@ impl LaterEvents {
             notice(&plan.name, key, version, Reason::AddedAfterBackup, LOST.to_owned())
         };
         let outdated = self.outdated.iter().map(|(key, why)| {
-            let reason = if key.is_rbac() {
+            let reason = if key.is_rbac() || plan.index.grants.contains_key(key) {
                 Reason::RevokedAccessRestored
             } else {
                 Reason::RotatedKeyRestored
@@ -118,6 +119,7 @@ impl RestoreContext {
 
         // Whoever names a Site wants its later deletions reversed.
         if self.rules.sites == Sites::Named {
+            found.outdated.extend(self.grants_from_outages(plan).await?);
             found.gap = plan.index.access.gap.as_ref().map(|cause| {
                 format!("access may have been revoked after the backup, because {cause}")
             });
@@ -178,6 +180,32 @@ impl RestoreContext {
                 live.is_none_or(|(_, it)| plan.is_equal(key, it, false))
                     .then(|| (key.clone(), why)),
             );
+        }
+        Ok(all)
+    }
+
+    /// Returns the grants that a restore creates, and that were deleted while the journal recorded nothing.
+    async fn grants_from_outages(
+        &self,
+        plan: &Plan,
+    ) -> Result<BTreeMap<ObjectKey, String>, Interrupted> {
+        let mut all = BTreeMap::new();
+        // The grants of a Site that was purged, or lost with its cluster, went with it.
+        if plan.recorded_namespaces.is_empty() {
+            return Ok(all);
+        }
+
+        for (key, grant) in plan.index.grants.iter().filter(|it| plan.item(it.0).is_some()) {
+            let Some(outage) = plan.index.access.outage_of(key) else { continue };
+            let live = self.cluster.read_object(key).await?;
+            // An earlier Restore may have created it, and then failed for another cause.
+            if live.is_none_or(|(_, it)| created_by_us(&it, &outage.from.to_string())) {
+                let why = format!(
+                    "{grant}, but may have been revoked while the journal had a gap, because {}. If so, delete it again",
+                    outage.cause
+                );
+                all.insert(key.clone(), why);
+            }
         }
         Ok(all)
     }

@@ -10,7 +10,7 @@ use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::{replacements, verify};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{During, EntityRef, Pages, Result, lookup};
+use crate::cluster::{During, EntityRef, Pages, Result, lookup, patch_site_status};
 use crate::kinds::format::listed;
 use crate::kinds::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::restore::action::rules::{Differing, Sites};
@@ -299,15 +299,19 @@ impl RestoreContext {
         let status = live.status.as_ref().filter(|it| it.missing_volumes.is_empty());
         let last =
             status.and_then(|it| it.last_restore.as_ref()).filter(|_| self.is_repeated(job, live));
-        let Some(last) =
-            last.filter(|_| self.rules.sites == Sites::Lost && !namespaces::is_marked(live))
-        else {
+        let Some(last) = last.filter(|it| {
+            let is_accepted = it.unchecked == 0 || self.accept_data_loss;
+            is_accepted && self.rules.sites == Sites::Lost && !namespaces::is_marked(live)
+        }) else {
             return Ok(None);
         };
 
         let states = self.namespace_states(live, &live.namespace_names()).await?;
         let is_whole = states.values().all(|state| *state == NamespaceState::Present);
         let is_done = is_whole && !self.is_second_try(job, live).await?;
+        if is_done {
+            self.accept_unchecked(job, live).await?;
+        }
         Ok(is_done.then(|| unchanged(job, live, last.objects)))
     }
 
@@ -316,7 +320,7 @@ impl RestoreContext {
         let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
         last.is_some_and(|last| {
             let is_same = last.backup.as_ref().is_some_and(|it| it.location == job.backup.location);
-            last.left_out == 0
+            last.missing() == 0
                 && self.created.seconds_since(last.verified_time) < REPEAT_SECONDS
                 && (is_same || self.options.wants_latest)
         })
@@ -443,6 +447,7 @@ impl RestoreContext {
             // An adopted namespace keeps its labels. A PVC can have another volume, whose data `problems` judges.
             let is_same = changed.iter().all(|it| it.is_pvc() || it.is("", "Namespace"));
             if is_done && is_same && problems.is_empty() {
+                self.accept_unchecked(job, live).await?;
                 return Ok(Some(unchanged(job, live, plan.total())));
             }
 
@@ -470,6 +475,23 @@ impl RestoreContext {
             self.write_missing(live, &[]).await?;
         }
         Ok(Some(unchanged(job, live, plan.total())))
+    }
+
+    /// A repeat turns a request to check the data into a success only with `acceptDataLoss`.
+    async fn accept_unchecked(&self, job: &Job, live: &Site) -> Result<(), Interrupted> {
+        let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
+        if self.is_partial() || last.is_none_or(|it| it.unchecked == 0) {
+            return Ok(());
+        }
+        if !self.accept_data_loss {
+            let why = "was restored already, but its data may not be from one instant. Check it, and then \
+                add --accept-data-loss";
+            return Err(Interrupted::failed(job, Reason::SavedSeparately, why));
+        }
+
+        let status = serde_json::json!({ "lastRestore": { "leftOut": 0, "unchecked": 0 } });
+        let uid = live.uid().unwrap_or_default();
+        Ok(patch_site_status(&self.cluster.client, &live.name_any(), &uid, status).await?)
     }
 
     /// Returns the missing objects of Apps that a DeletionRequest purged after the backup. They are

@@ -1,7 +1,7 @@
 //! The disk ledger: the volumes and snapshots that Reprieve has created or retained. They outlive their cluster, and
 //! nothing else would name them then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, stream};
 use object_store::path::Path;
@@ -14,12 +14,13 @@ use crate::kinds::Time;
 use crate::store::backend::Store;
 use crate::store::catalogue::storage::CataloguedSnapshot;
 use crate::store::error::StoreError;
-use crate::store::layout::{DISKS, SITES, segment};
+use crate::store::layout::{DISKS, KEPT_SNAPSHOTS, SITES, segment};
 
 const FORMAT: &str = "reprieve.dev/disks/v1";
 /// The prefix of a file that is replaced whenever its volume changes.
 const STATE: &str = "state";
 const EVENT: &str = "event";
+const KEPT_FORMAT: &str = "reprieve.dev/kept-snapshot/v1";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
@@ -127,6 +128,10 @@ impl DiskFile {
     }
 }
 
+fn kept_location(content: &str) -> String {
+    format!("{KEPT_SNAPSHOTS}/{}.json", segment(content))
+}
+
 impl Store {
     pub async fn record_disks(&self, file: &DiskFile, entry: &DiskEntry) -> Result<(), StoreError> {
         let location = file.location();
@@ -159,6 +164,30 @@ impl Store {
             Ok(self.document(&file.location()).await?.map(|entry| (file, entry)))
         };
         Documents::collect(files.into_iter().map(read).collect()).await
+    }
+
+    /// Records or forgets that the VolumeSnapshotContent with this name has the annotation `keep-disk`.
+    pub async fn set_snapshot_kept(&self, content: &str, is_kept: bool) -> Result<(), StoreError> {
+        let location = kept_location(content);
+        let path = Path::from(location.as_str());
+        if is_kept {
+            let document = json!({ "format": KEPT_FORMAT, "content": content });
+            self.create(&path, self.seal_document(&location, &document)?).await
+        } else {
+            self.delete_if_exists(&path).await
+        }
+    }
+
+    /// The file only ever prevents a deletion, so its name is enough.
+    pub async fn is_snapshot_kept(&self, content: &str) -> Result<bool, StoreError> {
+        Ok(self.get(&Path::from(kept_location(content))).await?.is_some())
+    }
+
+    /// Returns [`Self::is_snapshot_kept`] for all names, with one list.
+    pub async fn kept_snapshots(&self) -> Result<impl Fn(&str) -> bool + use<>, StoreError> {
+        let files = self.list(KEPT_SNAPSHOTS).await?;
+        let locations = BTreeSet::from_iter(files.iter().map(|it| it.location.to_string()));
+        Ok(move |content: &str| locations.contains(&kept_location(content)))
     }
 
     /// A bucket deletes up to a thousand files with one request.

@@ -27,16 +27,41 @@ async fn earlier_deletions_stay_and_a_rotated_key_gets_its_last_version() {
 
     // Only the backup has what is deleted now, and it also has the revoked RoleBinding.
     let undo = undo_from_now();
-    office.0.operator.process_mut().kill().expect("the operator stops");
-    office.kubectl("delete secret db -n acme");
-    let api_server = office.0.sandbox.process(Program::ApiServer).expect("an API server");
-    api_server.restart().expect("it restarts");
-    office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
-    office.restart_operator().await;
+    in_a_gap(&mut office, "delete secret db -n acme").await;
 
     office.run("oncall", &format!("{undo} --yes"), 0, &["could not resume", "acme/contractor"]);
     assert!(office.has("secret db -n acme"));
     assert!(!office.admin.kubectl("auth can-i get secrets -n acme --as=contractor").ok);
+}
+
+async fn in_a_gap(office: &mut Office, command: &str) {
+    office.0.operator.process_mut().kill().expect("the operator stops");
+    office.kubectl(command);
+    let api_server = office.0.sandbox.process(Program::ApiServer).expect("an API server");
+    api_server.restart().expect("it restarts");
+    office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
+    office.restart_operator().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_restore_of_access_that_went_in_a_gap_is_no_success() {
+    let Some(mut office) = Office::with_shops(&["acme", "bolt"]).await else { return };
+    for (site, user) in [("acme", "contractor"), ("acme", "staff"), ("bolt", "staff")] {
+        office.kubectl(&format!(
+            "create rolebinding {user} -n {site} --clusterrole=admin --user={user}"
+        ));
+    }
+    office.run("oncall", "backup acme bolt", 0, &[]);
+    in_a_gap(&mut office, "delete rolebinding/contractor -n acme").await;
+    for site in ["acme", "bolt"] {
+        office.kubectl(&format!("delete deployment --all -n {site}"));
+    }
+
+    office.run("oncall", "restore site site-2 --yes", 0, &["access may have been revoked"]);
+    let fragments = ["acme/contractor", "may have been revoked while the journal had a gap"];
+    let output = office.run("oncall", "restore site site-1 --yes", 3, &fragments);
+    assert!(!output.contains("staff"), "{output}");
 }
 
 const JOB: &str = "{apiVersion: batch/v1, kind: Job, metadata: {name: invoices, namespace: acme}, spec: {template: \

@@ -86,7 +86,7 @@ async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
     stage.set_bin(0);
     stage.wait_for_volume(&bound.0, POLICY, json!("Delete"));
     assert_eq!(stage.read(&unwanted.1, "text").as_deref(), Some("cork\n"));
-    olga.expect_line("bin empty cork --claim files --yes", 0, &["is released"]);
+    olga.expect_line("bin empty cork --claim files --yes", 0, &["has expired"]);
     eventually("the deletion of the disk", || !stage.stored("volumes").contains(&unwanted.1));
     assert_eq!(stage.stored("volumes"), [held.1, bound.1].into());
     crate::support::audit::expect_invariants(&stage.sandbox);

@@ -40,6 +40,14 @@ async fn the_next_cluster_deletes_what_a_lost_one_has_left() {
     old.expect_only_tenant_volumes(&BTreeSet::new());
     let (live, bystander) = (old.volume_of("acme", "files").1, old.volume_of("bolt", "files").1);
     let (volumes, bases) = (old.stored("volumes"), old.stored("snapshots"));
+    let contents = old.admin.get("volumesnapshotcontents")["items"].take();
+    let mut contents = contents.as_array().into_iter().flatten();
+    let base = contents.find(|it| it["spec"]["source"]["volumeHandle"] == live).expect("a base");
+    let [content, kept] = [&base["metadata"]["name"], &base["status"]["snapshotHandle"]]
+        .map(|it| it.as_str().expect("a name"));
+    let keep = format!("annotate volumesnapshotcontent {content} reprieve.dev/keep-disk");
+    old.admin.kubectl(&format!("{keep}=audit")).expect_ok();
+    old.housekeeper().await.run_after_days(0).await;
 
     step("the cluster is lost while a mover reads a clone");
     old.start_backup("acme", "last");
@@ -66,13 +74,15 @@ async fn the_next_cluster_deletes_what_a_lost_one_has_left() {
     }
     new.restorer.expect_line("bin ls", 0, &[&binned.0, &pinned.0]);
 
-    step("the bin expires, and spares the pinned disk and the one that was in use");
+    step("the bin expires, and spares what is pinned and the disk that was in use");
     expected.remove(&binned.1);
     for days in [7, 9] {
         later.run_after_days(days).await;
     }
     eventually("the end of the bin", || new.stored("volumes") == expected);
     assert_eq!(new.read(&live, "text").as_deref(), Some("acme\n"));
+    assert!(new.stored("snapshots").contains(kept));
+    new.admin.kubectl(&format!("{keep}-")).expect_ok();
 
     step("an erasure leaves only the bystander's disk and its base");
     new.admin.kubectl(&format!("annotate pv {} reprieve.dev/keep-disk-", pinned.0)).expect_ok();

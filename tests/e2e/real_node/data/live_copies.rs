@@ -30,12 +30,19 @@ async fn a_copy_that_was_written_to_returns_with_a_request_to_check_it() {
     }
 
     stage.lose_namespaces(&["acme"]);
-    for fragments in [&check[..], &["nothing was changed"]] {
-        stage.restorer.expect_line("restore backup/busy --from=store", 3, fragments);
+    let again = ["was restored already", check[1]];
+    for (flags, code, fragments, unchecked) in [
+        ("", 3, &check[..], 1),
+        ("", 3, &again, 1),
+        (" --accept-data-loss", 0, &[], 0),
+        ("", 0, &[], 0),
+    ] {
+        let line = format!("restore backup/busy --from=store{flags}");
+        stage.restorer.expect_line(&line, code, fragments);
         assert_eq!(in_files(&stage, "acme", "cat /files/text"), "busy");
+        let site = stage.admin.wait_until("site acme", "a verdict", |it| {
+            it["status"]["serving"]["state"] == "Serving"
+        });
+        assert_eq!(site["status"]["lastRestore"]["unchecked"].as_i64().unwrap_or(0), unchecked);
     }
-    let site = stage
-        .admin
-        .wait_until("site acme", "a verdict", |it| it["status"]["serving"]["state"] == "Serving");
-    assert_eq!(site["status"]["lastRestore"]["unchecked"], 1);
 }

@@ -70,7 +70,7 @@ impl Site<'_> {
     pub fn empty_bin(&self) {
         // Only one sequence at a time may write the owner's kubeconfig.
         let _guard = self.guard.write();
-        self.as_owner(&self.empty_command(&self.delete_claims()), 0, &["is released"]);
+        self.as_owner(&self.empty_command(&self.delete_claims()), 0, &["has expired"]);
     }
 
     /// The administrator is exempt, so that the other sequences continue during the freeze.
