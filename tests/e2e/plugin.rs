@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::checks::plans::Planned;
+use crate::support::checks::plans::{Planned, status_after};
 use crate::support::cluster::TestCluster;
-use crate::support::user::{SITE, WAIT_TIMEOUT, sample};
+use crate::support::user::{SITE, WAIT_TIMEOUT, all_steps, sample};
 use chrono::{SecondsFormat, Utc};
 use reprieve::sandbox::free_address;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ impl PluginUser {
     /// write what its dry run lists.
     #[track_caller]
     pub fn expect_run(&self, args: &[&str], code: i32, fragments: &[&str]) -> String {
-        self.expect_default(&with_details(args), code, fragments)
+        self.expect_default(&as_tested(args), code, fragments)
     }
 
     /// Like [`Self::expect_run`], with the output that a user sees by default. A fragment may also be where that
@@ -39,10 +39,11 @@ impl PluginUser {
 
         let details = match planned {
             Some(planned) => json!(planned.check(code, &text)).to_string(),
-            None if only_reads(args) && !fragments.iter().all(|it| text.contains(it)) => {
-                String::from_utf8_lossy(&self.output(args).stdout).into_owned()
+            None if fragments.iter().all(|it| text.contains(it)) => String::new(),
+            None if only_reads(args) => {
+                String::from_utf8_lossy(&self.plain_output(&with_details(args)).stdout).into_owned()
             }
-            None => String::new(),
+            None => json!(status_after(self, &text)).to_string(),
         };
         crate::support::checks::after_command(&self.0);
         // The default output wraps its lines.
@@ -55,7 +56,7 @@ impl PluginUser {
     }
 
     pub fn output(&self, args: &[&str]) -> std::process::Output {
-        self.plain_output(&with_details(args))
+        self.plain_output(&as_tested(args))
     }
 
     fn plain_output(&self, args: &[&str]) -> std::process::Output {
@@ -87,7 +88,12 @@ fn only_reads(args: &[&str]) -> bool {
         || matches!(args, ["timeline" | "undo", ..]) && !args.contains(&"--yes")
 }
 
-/// Adds `-o wide` to a recovery and to the timeline, for a test that checks their details.
+/// `cargo test-all` sees the default output. Not every test has passed with it, so the other runs see the details.
+fn as_tested<'a>(args: &[&'a str]) -> Vec<&'a str> {
+    if all_steps() { args.to_vec() } else { with_details(args) }
+}
+
+/// Adds `-o wide` to a recovery and to the timeline, which then print their details.
 fn with_details<'a>(args: &[&'a str]) -> Vec<&'a str> {
     let has_details = matches!(
         args,

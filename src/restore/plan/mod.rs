@@ -211,7 +211,7 @@ impl Planner<'_> {
                     let mut step = Step::new(Action::Create, State::Missing);
                     match reads.source(entry).await? {
                         Ok(Source { result, is_older }) => {
-                            step.is_warning = is_older;
+                            step.is_warning = is_older || result.unconfirmed || result.torn;
                             step.note.clone_from(&result.message);
                             planned.volumes.push(result);
                         }

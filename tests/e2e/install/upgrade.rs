@@ -15,7 +15,7 @@ use super::upgraded_accident::Accident;
 use super::upgraded_deletions::Deletions;
 use super::{Pod, REPRIEVE};
 use crate::plugin::PluginUser;
-use crate::restore::new_cluster::{ended, restore};
+use crate::restore::new_cluster::{back_up, ended, restore};
 use crate::support::cluster::new_sandbox;
 use crate::support::user::{SITE, User, expect_condition, grant, sample};
 use crate::tools::{cargo, prerequisites, run_checked};
@@ -24,6 +24,8 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The commit of 0.7.0.
 pub(super) const RELEASE: &str = "b3a60db9";
+/// The kubeconfig of the released operator, in the sandbox's directory.
+const RELEASE_ACCOUNT: &str = "kubeconfigs/released.kubeconfig";
 
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
@@ -97,6 +99,48 @@ async fn upgrades_from_the_latest_release() {
     // Restore from the archives and retained volumes of both versions.
     deletions.restore("purge", "purged");
     deletions.restore("open", "asked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn a_hold_and_the_bin_outlast_the_way_back_and_a_second_upgrade() {
+    let Some((sandbox, operator)) = install_release(RELEASE, &[]).await else { return };
+    let admin = User::admin(&sandbox);
+    let deletions = Deletions::new(&sandbox);
+    deletions.set_up();
+    let held = admin.get("site held");
+    let accident = Accident::cause(&sandbox);
+    drop(operator);
+
+    let operator = upgrade(&sandbox).await;
+    back_up(&admin, "newer", "asked");
+    drop(operator);
+
+    let operator = go_back(&sandbox).await;
+    back_up(&admin, "older", "asked");
+    admin.kubectl("delete deployment web -n asked --dry-run=server").expect_denied(&["frozen"]);
+    assert_eq!(admin.get("dreq hold")["status"]["state"], "Held");
+    drop(operator);
+
+    let _operator = upgrade(&sandbox).await;
+    accident.recover(&sandbox);
+    deletions.cancel_hold(&held);
+    deletions.restore("purge", "purged");
+}
+
+/// Follows the changelog's steps for an installation without Helm.
+async fn go_back(sandbox: &Sandbox) -> Pod {
+    let (source, binary) = released(RELEASE).expect("the release is built");
+    let admin = User::admin(sandbox);
+    for dir in ["crds", "deploy/rbac", "deploy/flow"] {
+        let apply = format!("apply --server-side -f {}", source.join(dir).display());
+        admin.kubectl(&apply).expect_ok();
+    }
+    admin.apply(&admission_policies(sandbox, &source)).expect_ok();
+    let kinds = "validatingadmissionpolicybinding,validatingadmissionpolicy";
+    admin.kubectl(&format!("delete {kinds} reprieve-hold")).expect_ok();
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
+    start(sandbox, &binary, &sandbox.dir().join(RELEASE_ACCOUNT), &[])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -222,7 +266,9 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
         "keepBackups": { "days": 7, "weeks": 4, "months": 12 },
     } });
     admin.kubectl(&format!("patch dpol default --type=merge -p {protections}")).expect_ok();
-    let operator = start(&sandbox, &binary, &account.expect("a token"), flags);
+    let kept = sandbox.dir().join(RELEASE_ACCOUNT);
+    fs::copy(account.expect("a token"), &kept).expect("a copy of the kubeconfig");
+    let operator = start(&sandbox, &binary, &kept, flags);
     Some((sandbox, operator))
 }
 

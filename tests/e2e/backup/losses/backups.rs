@@ -68,7 +68,7 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
     );
     let timeline =
         advice.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&advice);
-    let screen = fixture.restorer.expect_line(timeline, 0, &[]);
+    let screen = fixture.restorer.expect_line(&format!("{timeline} -o wide"), 0, &[]);
     eprintln!("{screen}");
     // The other entry is the Restore of one Secret.
     let mut commands = screen.lines().filter_map(|it| Some(it.split_once("kubectl reprieve ")?.1));
@@ -185,9 +185,9 @@ fn restores_objects_pruned_during_the_hold(fixture: &Fixture) {
 /// the store alone.
 async fn expires_archives_without_backup_objects(fixture: &Fixture, expiry: &Housekeeper) {
     fixture.site("lawsuit", 1);
-    // The later one is also a monthly backup, until 30 days after the purge.
-    let (plain, raised) =
-        (fixture.back_up("lawsuit", "plain"), fixture.back_up("lawsuit", "raised"));
+    // The last one is also a monthly backup, until 30 days after the purge.
+    let [plain, raised, _] =
+        ["plain", "raised", "monthly"].map(|it| fixture.back_up("lawsuit", it));
     fixture.patch("bkp", "raised", &json!({"spec": {"keepUntilTime": "2090-01-01T00:00:00Z"}}));
     fixture.cluster.admin.wait_until("bkp raised", "status.recordedKeepUntilTime", |it| {
         it["status"]["recordedKeepUntilTime"].is_string()
@@ -209,7 +209,8 @@ async fn expires_archives_without_backup_objects(fixture: &Fixture, expiry: &Hou
         fixture.has_archive(&raised) && fixture.has_archive(&last) && !fixture.has_archive(&plain)
     );
     expiry.run_after_days(33).await;
-    assert!(fixture.has_archive(&raised) && !fixture.has_archive(&last));
+    // No backup outlasts the final one.
+    assert!(!fixture.has_archive(&raised) && !fixture.has_archive(&last));
 }
 
 #[tokio::test(flavor = "multi_thread")]

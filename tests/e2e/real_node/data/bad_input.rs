@@ -72,9 +72,9 @@ async fn a_volume_in_use_is_read_only_on_request() {
     expect_condition(&stage.ended_backup("block"), "Verified", &["False", "acme/raw", "raw block"]);
     admin.kubectl("delete pvc/raw pv/raw -n acme").expect_ok();
 
-    step("a restore of the live copy warns");
+    step("nothing was written during the live copy, so it needs no check");
     stage.lose_namespaces(&["acme"]);
-    stage.restorer.expect_run(&["restore", "backup", "live"], 0, &["check its data"]);
+    stage.restorer.expect_run(&["restore", "backup", "live"], 0, &["verified"]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "first");
     stage.expect_no_leak();
 }

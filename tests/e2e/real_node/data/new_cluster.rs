@@ -127,7 +127,7 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
     deploy(&new, "reused", "customer-4", "new");
     let placeholder = new.volume_of("acme", "files").1;
     let plan = new.restorer.expect_line(
-        "restore all --attach-disks --dry-run",
+        "restore all --attach-disks --dry-run -o wide",
         3,
         &["another tenant", "Secret/acme/key", "deployed before"],
     );
