@@ -162,5 +162,5 @@ fn a_shared_pvc_counts_for_each_pod_that_has_another_one() {
 
     let failures = to_rebuild(&facts);
     let objects = Vec::from_iter(failures.iter().filter_map(|it| it.object.as_deref()));
-    assert_eq!(objects, ["Pod/a/db-0", "Deployment.apps/a/search"]);
+    assert_eq!(objects, ["Deployment.apps/a/search", "Pod/a/db-0"]);
 }
