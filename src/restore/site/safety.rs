@@ -107,7 +107,7 @@ impl RestoreContext {
         let entry = self.store.entry_of(status.location.as_deref().unwrap_or_default()).await;
         let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
         let advice =
-            entry.map(|it| format!("; to go back to it, run: {}", it.rollback(claims.clone())));
+            entry.map(|it| format!("; to go back to it, run `{}`", it.rollback(claims.clone())));
         let why = format!(
             "the volumes of PVC {} may be newer than the restored objects, and their controller may overwrite \
              that data. Backup {name} has them as they were{}",

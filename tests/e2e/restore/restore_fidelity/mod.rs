@@ -262,7 +262,10 @@ async fn restored_objects_match_the_originals() {
     let alert = r#"patch dpol default --type=merge -p {"spec":{"breaker":{"mode":"Alert"}}}"#;
     stage.admin.kubectl(alert).expect_ok();
     delete_namespaces(&stage, &sites);
-    let restored = restore(&stage, "back", spec_for_sites(&sites));
+    // A topic and a bucket come back without their content.
+    let mut spec = spec_for_sites(&sites);
+    spec["acceptDataLoss"] = json!(true);
+    let restored = restore(&stage, "back", spec);
     step("deleted and restored");
     let before: BTreeMap<&str, Vec<String>> = sites.iter().copied().zip(before).collect();
     let differences = with_each(&rows, |row| row.compare(&stage, &before[&*row.site], &restored));

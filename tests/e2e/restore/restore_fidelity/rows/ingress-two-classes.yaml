@@ -14,3 +14,8 @@ spec:
   rules:
   - host: site.example.com
     http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: site, port: {number: 80}}}}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: site}
+spec: {type: ExternalName, externalName: backend.example.com}
