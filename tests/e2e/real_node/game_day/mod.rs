@@ -76,7 +76,8 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
     kubectl("delete pods -A -l track=stable");
     eventually("the outage", || {
         down(&timeline(stage)).iter().map(|it| text(&it["site"])).eq(SITES[..4].iter().copied())
-            && answers(stage, "bolt").contains("staging")
+            // The NetworkPolicy of the other environment refuses every request.
+            && answers(stage, "bolt").contains("failed")
     });
 
     eprintln!("{}", stage.restorer.expect_line("timeline", 0, &[]));

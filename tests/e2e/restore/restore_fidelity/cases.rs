@@ -93,7 +93,7 @@ fn restores_into_a_changed_cluster(stage: &TestCluster) {
     admin
         .run(&["patch", "namespace", "moved", "--type=merge", "-p", &patch.to_string()], "")
         .expect_ok();
-    let topic = json!({"apiVersion": "example.com/v1beta1", "kind": "Topic", "metadata": {"name": "orders", "namespace": "moved"}, "spec": {"partitions": 12}});
+    let topic = json!({"apiVersion": "example.com/v1beta1", "kind": "Topic", "metadata": {"name": "orders", "namespace": "moved"}, "spec": {"partitions": 12, "deletionPolicy": "Retain"}});
     admin.create(&topic).expect_ok();
     create_config_map(stage, "moved", "settings");
     create_config_map(stage, "moved", "refused");
