@@ -106,19 +106,14 @@ impl RestoreContext {
         // The Backup object may be deleted long before its data.
         let entry = self.store.entry_of(status.location.as_deref().unwrap_or_default()).await;
         let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
-        let advice =
-            entry.map(|it| format!("; to go back to it, run `{}`", it.rollback(claims.clone())));
+        let command = entry.as_ref().map(|it| it.rollback(claims.clone()));
         let why = format!(
             "the volumes of PVC {} may be newer than the restored objects, and their controller may overwrite \
              that data. Backup {name} has them as they were{}",
             listed(&claims, 5),
-            advice.unwrap_or_default()
+            if command.is_some() { ". To go back to it, run" } else { "" }
         );
-        Ok(Some(failure(
-            &job.name,
-            Some(format!("{} Backup {name}", names::API_VERSION)),
-            Reason::VolumeNewer,
-            why,
-        )))
+        let backup = format!("{} Backup {name}", names::API_VERSION);
+        Ok(Some(failure(&job.name, Some(backup), Reason::VolumeNewer, why).with_command(command)))
     }
 }

@@ -262,13 +262,19 @@ async fn restored_objects_match_the_originals() {
     let alert = r#"patch dpol default --type=merge -p {"spec":{"breaker":{"mode":"Alert"}}}"#;
     stage.admin.kubectl(alert).expect_ok();
     delete_namespaces(&stage, &sites);
-    // A topic and a bucket come back without their content.
-    let mut spec = spec_for_sites(&sites);
+    // A topic and a bucket come back without their content. No other row may lose data.
+    let with_loss = ["rook-bucket", "strimzi"];
+    let mut spec = spec_for_sites(&with_loss);
     spec["acceptDataLoss"] = json!(true);
-    let restored = restore(&stage, "back", spec);
+    let emptied = restore(&stage, "emptied", spec);
+    let others = Vec::from_iter(sites.iter().copied().filter(|it| !with_loss.contains(it)));
+    let restored = restore(&stage, "back", spec_for_sites(&others));
     step("deleted and restored");
     let before: BTreeMap<&str, Vec<String>> = sites.iter().copied().zip(before).collect();
-    let differences = with_each(&rows, |row| row.compare(&stage, &before[&*row.site], &restored));
+    let differences = with_each(&rows, |row| {
+        let restore = if with_loss.contains(&&*row.site) { &emptied } else { &restored };
+        row.compare(&stage, &before[&*row.site], restore)
+    });
     let mut bad = 0;
     for (row, differences) in rows.iter().zip(differences) {
         bad += usize::from(!differences.is_empty());
@@ -278,6 +284,7 @@ async fn restored_objects_match_the_originals() {
     }
     step("compared");
     assert_eq!(bad, 0, "rows that differ: {}", restored["status"]);
+    expect_condition(&emptied, "Succeeded", &["True Verified"]);
     expect_condition(&restored, "Succeeded", &["True Verified"]);
     let all = all_steps();
     if all {
