@@ -290,6 +290,7 @@ impl Reconciler {
             references: Arc::default(),
             addresses: Default::default(),
             journal_settled: Arc::default(),
+            external_kinds: Arc::default(),
             restores: self.restores.clone(),
             undone: Arc::default(),
             data: restore.spec.data(),

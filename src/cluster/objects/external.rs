@@ -24,8 +24,18 @@ pub fn owns_external_data(group: &str, kind: &str) -> bool {
     rules_for(group, kind).is_external
 }
 
-/// Whether objects of this kind stand for data that none of their own PVCs has, as a topic in a broker does.
-pub fn stands_for_data(group: &str, kind: &str) -> bool {
+/// Whether the deletion of an object takes data that none of its own PVCs has, as that of a topic in a broker does.
+pub fn takes_data(
+    (group, kind): (&str, &str),
+    entries: &[ExternalKind],
+    object: impl FnOnce() -> Value,
+) -> bool {
+    let is_declared = entries.iter().any(|it| describes(it, group, kind));
+    (is_declared || stands_for_data(group, kind))
+        && !keeps_data(&mechanisms(group, kind, entries), &object())
+}
+
+fn stands_for_data(group: &str, kind: &str) -> bool {
     const NOUNS: [&str; 8] =
         ["Bucket", "BucketClaim", "Database", "Keyspace", "Queue", "Stream", "Table", "Topic"];
     // These are a scheduler's queue and a list of images.
@@ -35,9 +45,7 @@ pub fn stands_for_data(group: &str, kind: &str) -> bool {
     owns_external_data(group, kind) || is_named_so && !OTHERS.contains(&group)
 }
 
-/// Whether the controller of such an object keeps the data when the object is deleted.
-pub fn keeps_data(group: &str, kind: &str, object: &Value) -> bool {
-    let known = mechanisms(group, kind, &[]);
+fn keeps_data(known: &[Mechanism], object: &Value) -> bool {
     if !known.is_empty() {
         return known.iter().all(|it| *it != Mechanism::Unknown && it.missing(object).is_none());
     }
@@ -53,14 +61,7 @@ pub fn keeps_data(group: &str, kind: &str, object: &Value) -> bool {
 /// if the kind owns no external data. An entry never replaces another, so adding one removes no protection.
 pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mechanism> {
     let mut all: Vec<_> = rules_for(group, kind).keep.iter().map(from_table).collect();
-    for entry in entries {
-        let in_group = match entry.group.strip_prefix("*.") {
-            Some(parent) => is_below(group, parent),
-            None => entry.group == group,
-        };
-        if !in_group || entry.kind.as_deref().is_some_and(|named| named != kind) {
-            continue;
-        }
+    for entry in entries.iter().filter(|it| describes(it, group, kind)) {
         let mechanism = if can_be_marked(group) {
             Mechanism::declared(&entry.annotation, &entry.field, entry.value.as_ref())
         } else {
@@ -71,6 +72,14 @@ pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mech
         }
     }
     all
+}
+
+fn describes(entry: &ExternalKind, group: &str, kind: &str) -> bool {
+    let in_group = match entry.group.strip_prefix("*.") {
+        Some(parent) => is_below(group, parent),
+        None => entry.group == group,
+    };
+    in_group && entry.kind.as_deref().is_none_or(|named| named == kind)
 }
 
 fn from_table(keep: &Keep) -> Mechanism {
@@ -176,6 +185,11 @@ mod tests {
 
     #[test]
     fn a_deletion_takes_the_data_unless_the_object_keeps_it() {
+        let entries = [serde_json::from_value(json!(
+            {"group": "example.com", "kind": "Stack", "field": "spec.destroy", "value": "false"}
+        ))
+        .unwrap()];
+
         for (group, kind, spec, expected) in [
             ("kafka.strimzi.io", "KafkaTopic", json!({}), true),
             ("kafka.strimzi.io", "KafkaUser", json!({}), false),
@@ -184,9 +198,12 @@ mod tests {
             ("postgresql.cnpg.io", "Database", json!({"databaseReclaimPolicy": "retain"}), false),
             ("s3.aws.upbound.io", "Bucket", json!({}), true),
             ("s3.aws.upbound.io", "Bucket", json!({"deletionPolicy": "Orphan"}), false),
+            ("example.com", "Stack", json!({}), true),
+            ("example.com", "Stack", json!({"destroy": false}), false),
+            ("example.com", "Widget", json!({}), false),
         ] {
             let object = json!({"spec": spec});
-            let is_lost = stands_for_data(group, kind) && !keeps_data(group, kind, &object);
+            let is_lost = takes_data((group, kind), &entries, || object.clone());
             assert_eq!(is_lost, expected, "{kind} {object}");
         }
     }

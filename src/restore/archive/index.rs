@@ -21,13 +21,16 @@ use crate::cluster::objects::apply_order::{REVISIONS, rank};
 use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
+use crate::cluster::objects::external::takes_data;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::request_path::{Link, addresses_of, link_of};
 use crate::cluster::objects::third_party::{deployers_of, rules_of};
 use crate::cluster::objects::transient::follows_pods;
-use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
+use crate::kinds::{
+    ExternalKind, Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names,
+};
 use crate::restore::job::{DrillHooks, Earlier, failure};
 use crate::store::RawEntry;
 
@@ -90,9 +93,14 @@ pub struct Index {
     pub entries: Option<Vec<RawEntry>>,
     /// The earlier backups that are unreadable. The site is incomplete without them.
     pub unreadable: Vec<RestoreFailure>,
+    external_kinds: Arc<[ExternalKind]>,
 }
 
 impl Index {
+    pub(super) fn takes_data(&self, entry: &RawEntry) -> bool {
+        takes_data((&entry.key.group, &entry.key.kind), &self.external_kinds, || entry.object())
+    }
+
     /// Returns the time of the backup from which this object comes.
     pub fn time_of(&self, key: &ObjectKey) -> Option<Time> {
         self.earlier_times.get(key).copied().or(self.time)
@@ -223,6 +231,7 @@ impl IndexBuilder {
             earlier_times: HashMap::new(),
             entries: None,
             unreadable: vec![],
+            external_kinds: Arc::default(),
         };
         Self {
             site: site.to_owned(),
@@ -237,6 +246,11 @@ impl IndexBuilder {
             last_rank: 0,
             api_versions: BTreeSet::new(),
         }
+    }
+
+    pub fn with_external_kinds(mut self, entries: Arc<[ExternalKind]>) -> Self {
+        self.index.external_kinds = entries;
+        self
     }
 
     pub fn add(&mut self, entry: &RawEntry) {
@@ -276,6 +290,7 @@ impl IndexBuilder {
         }
         let mut item = Item::of(entry, &self.site, &self.rules);
         item.api_version = self.api_version(entry.api_version());
+        item.takes_data = self.index.takes_data(entry);
         if *key == self.index.site_key {
             let site = entry.object();
             let rules = serde_json::from_value(site["spec"]["restoreStatus"].clone());
@@ -360,8 +375,8 @@ impl IndexBuilder {
                     let namespace = key.namespace.as_deref().unwrap_or_default();
                     let why = format!(
                         "the Deployment is paused, and this archive does not contain its \
-                         ReplicaSets; to start its Pods, run kubectl rollout resume deployment/{} \
-                         -n {namespace}",
+                         ReplicaSets; to start its Pods, run `kubectl rollout resume deployment/{} \
+                         -n {namespace}`",
                         key.name
                     );
                     self.add_notice(entry, Reason::NotReadyBefore, why);

@@ -9,7 +9,6 @@ use super::transform;
 use crate::cluster::objects::defaults;
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
-use crate::cluster::objects::external::{keeps_data, stands_for_data};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::kinds::{StatusRule, Time, names};
@@ -107,7 +106,6 @@ impl Item {
     pub fn of(entry: &RawEntry, site: &str, rules: &[StatusRule]) -> Self {
         let text = entry.object.get();
         let archived = digest(&entry.digest);
-        let ObjectKey { group, kind, .. } = &entry.key;
         let mut item = Self {
             api_version: Arc::default(),
             state: entry.state,
@@ -125,7 +123,7 @@ impl Item {
             uid: None,
             is_derived: entry.derived,
             runs: false,
-            takes_data: stands_for_data(group, kind) && !keeps_data(group, kind, &entry.object()),
+            takes_data: false,
             status: false,
             ended: false,
             ready_pods: 0,

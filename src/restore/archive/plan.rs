@@ -356,6 +356,7 @@ impl Plan {
         let key = entry.key;
         let mut item = Item::of(&raw, &self.name, &[]);
         item.api_version = raw.api_version().into();
+        item.takes_data = self.index.takes_data(&raw);
         // Its owners from that time no longer exist.
         item.owners.clear();
         let message =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Namespace;
+use kube::core::DeserializeGuard;
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -21,10 +22,12 @@ use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Context, Result, request_verification};
+use crate::cluster::{Context, Result, list_filter_map, request_verification};
 use crate::data::Movers;
 use crate::kinds::format::listed;
-use crate::kinds::{RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, names};
+use crate::kinds::{
+    DeletionPolicy, ExternalKind, RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, names,
+};
 use crate::restore::action::rules::Rules;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
@@ -86,9 +89,9 @@ pub struct RestoreContext {
     pub addresses: Addresses,
     /// What the journal covers, once it has the events from before this Restore.
     pub journal_settled: Arc<OnceCell<Option<Arc<Coverage>>>>,
+    pub external_kinds: Arc<OnceCell<Arc<[ExternalKind]>>>,
     /// The controller's cache.
-    pub restores:
-        kube::runtime::reflector::Store<kube::core::DeserializeGuard<crate::kinds::Restore>>,
+    pub restores: kube::runtime::reflector::Store<DeserializeGuard<crate::kinds::Restore>>,
     /// The ended rollback that this one takes back.
     pub undone: Arc<OnceCell<crate::kinds::Restore>>,
 }
@@ -244,7 +247,8 @@ impl RestoreContext {
         let mut reader = self.read(job, &earlier).await?;
         let (_, time) = reader.backup();
         let access = Box::pin(self.later_access(job, &earlier, time)).await?;
-        let mut indexing = IndexBuilder::new(&job.site.name);
+        let mut indexing =
+            IndexBuilder::new(&job.site.name).with_external_kinds(self.external_kinds().await?);
         let (mut found, mut count) = (None, 0_i64);
         let mut kept = Some(vec![]);
         let mut bytes = 0;
@@ -311,6 +315,16 @@ impl RestoreContext {
         }
         (index.earlier, index.unreadable) = (earlier, unreadable);
         Ok((Plan::new(&job.site.name, Arc::new(index)), found))
+    }
+
+    /// Returns the entries of all policies, because a kind owns the same data in every Site.
+    async fn external_kinds(&self) -> Result<Arc<[ExternalKind]>> {
+        let read = || async {
+            let api = Api::<DeserializeGuard<DeletionPolicy>>::all(self.cluster.client.clone());
+            let all = list_filter_map(&api, "list the DeletionPolicies", |it| it.0.ok()).await?;
+            Ok(all.into_iter().flat_map(|it| it.spec.external_kinds).collect())
+        };
+        self.external_kinds.get_or_try_init(read).await.cloned()
     }
 
     pub async fn kinds(&self) -> Result<Arc<Kinds>, Interrupted> {

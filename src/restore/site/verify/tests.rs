@@ -50,6 +50,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         turns: Default::default(),
         addresses: Default::default(),
         journal_settled: Default::default(),
+        external_kinds: Default::default(),
         restores: kube::runtime::reflector::store().0,
         undone: Default::default(),
         run_hooks: true,

@@ -1,17 +1,23 @@
 //! The word "verified", the condition `Succeeded` and the exit code agree, and mean that nothing is left to do.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::undo_from_now;
 use crate::everyday::Office;
 use crate::plugin::PluginUser;
-use crate::restore::new_cluster::back_up;
+use crate::restore::new_cluster::{back_up, ended, restore};
 use crate::support::user::expect_condition;
 
 const TOPICS: &str = "
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: kafkatopics.kafka.strimzi.io},
  spec: {group: kafka.strimzi.io, scope: Namespaced, names: {kind: KafkaTopic, plural: kafkatopics},
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}";
+
+const STACKS: &str = "
+{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: stacks.example.com},
+ spec: {group: example.com, scope: Namespaced, names: {kind: Stack, plural: stacks},
+  versions: [{name: v1, served: true, storage: true,
+   schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_that_stays_down_fails_every_recovery_but_that_of_named_objects() {
@@ -89,13 +95,39 @@ async fn a_bad_line_an_empty_topic_and_a_workload_without_a_backup_are_no_succes
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
+async fn a_kind_that_the_policy_calls_external_returns_without_success() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    office.admin.set_up(STACKS);
+    office.kubectl("wait --for=condition=Established crd/stacks.example.com");
+    let entry = json!({"group": "example.com", "field": "spec.destroy", "value": "false"});
+    let patch = json!({"spec": {"externalKinds": [entry]}});
+    office.kubectl(&format!("patch dpol default --type=merge -p {patch}"));
+
+    for (name, destroys) in [("destroyed", true), ("kept", false)] {
+        let stack = json!({"apiVersion": "example.com/v1", "kind": "Stack",
+            "metadata": {"name": name}, "spec": {"destroy": destroys}});
+        office.deploy("acme", "helm", &stack.to_string());
+    }
+    office.wait_for_journal("Stack.example.com");
+
+    for (name, expected) in [("destroyed", "False"), ("kept", "True")] {
+        let id = office.entry_for(|| office.kubectl(&format!("delete stack {name} -n acme")));
+        office.admin.create(&restore(name, &json!({"recycleBin": {"entries": [id]}}))).expect_ok();
+
+        expect_condition(&ended(&office.admin, name), "Succeeded", &[expected]);
+        assert!(office.has(&format!("stack {name} -n acme")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn the_time_under_a_policy_without_a_bin_stays_a_gap() {
     let Some(office) = Office::with_databases(&["acme"]).await else { return };
     office.admin.set_up(
         "{apiVersion: reprieve.dev/v1alpha1, kind: DeletionPolicy, metadata: {name: plain}, spec: {environment: Development, recycleBin: {keepSeconds: 0}}}",
     );
     let move_to = |policy: &str| {
-        let patch = serde_json::json!({"spec": {"policyRef": {"name": policy}}});
+        let patch = json!({"spec": {"policyRef": {"name": policy}}});
         office.kubectl(&format!("patch site acme --type=merge -p {patch}"));
         office.admin.wait_until("site acme", policy, |it| {
             it["status"]["policies"]
