@@ -72,6 +72,7 @@ pub fn find<'a>(facts: &Facts<'a>) -> Vec<Damage<'a>> {
             all.extend(terminating(facts, claim).or_else(|| new_disk(facts, claim, user)));
         }
     }
+    all.extend(deletions().filter_map(|it| lost_resource(facts, it)));
     let missing = facts.survey.problems.iter().filter_map(|it| match &it.symptom {
         Symptom::Missing(need) if need.key.is_none() => facts.last_deletion(&need.object),
         _ => None,
@@ -141,6 +142,26 @@ fn lost_workload<'a>(facts: &Facts<'a>, deletion: Open<'a>) -> Option<Damage<'a>
         && !is_pruned(deletion)
         && facts.may_have_lost_data(event)
         && facts.running().all(|it| it.image != lost.image);
+    is_missed.then(|| Damage::of_deletion(facts, HealthState::AtRisk, deletion))
+}
+
+/// An operator can run Pods without a workload, so only its PVCs show that a custom resource had data.
+fn lost_resource<'a>(facts: &Facts<'a>, deletion: Open<'a>) -> Option<Damage<'a>> {
+    let event = deletion.event;
+    event.outline.as_ref().filter(|it| it.role == Role::Operated)?;
+    let claims = facts.open(Action::Deleted).filter_map(|it| it.event.outline.as_deref());
+    let lost = Vec::from_iter(
+        claims.filter(|it| it.role == Role::Claim && it.owner.as_ref() == Some(&event.key)),
+    );
+
+    let is_successor =
+        |it: &ObjectKey| it.is(&event.key.group, &event.key.kind) && *it != event.key;
+    let has_data = facts.tenant.all(Role::Claim).any(|claim| {
+        claim.owner.iter().any(is_successor)
+            || claim.is_restored && lost.iter().any(|it| it.key == claim.key)
+    });
+    let is_missed =
+        !lost.is_empty() && !has_data && !is_pruned(deletion) && facts.may_have_lost_data(event);
     is_missed.then(|| Damage::of_deletion(facts, HealthState::AtRisk, deletion))
 }
 

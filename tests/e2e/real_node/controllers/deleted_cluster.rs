@@ -59,8 +59,12 @@ async fn an_undo_waits_for_the_database_and_a_restore_reconnects_it() {
     // The safety backup interrupts this restore between the dependents and their owner.
     tenant.kubectl("delete cluster db");
     tenant.wait_until_database_is_gone();
+    tenant.wait_until("site acme", "the loss", |it| {
+        it["status"]["serving"]["cause"] == "Cluster db was deleted"
+    });
     tenant.reprieve("restore site site-acme --yes", 0, &[]);
     tenant.expect_recovered();
+    tenant.wait_until("site acme", "no damage", |it| it["status"]["serving"]["state"] == "Serving");
 
     let undo = tenant.undo_from_now();
     tenant.kubectl("delete cluster db --cascade=orphan");
@@ -80,7 +84,7 @@ async fn a_cluster_that_is_recreated_during_the_shutdown_gets_the_old_volumes() 
     tenant.kubectl("delete cluster db");
     tenant.wait_until("pvc db-1", "gone", |live| live.is_null());
     tenant.deploy();
-    tenant.wait_until("secret db-app", "a new one", |live| live.is_object());
+    tenant.wait_until("pvc db-1", "a new one", |live| live["status"]["phase"] == "Bound");
     tenant.reprieve(&format!("{undo} --yes --revert"), 0, &[]);
     tenant.expect_recovered();
 }
