@@ -94,7 +94,7 @@ pub fn describe_terminating(all: &[(&str, &str)], site_id: &str) -> String {
     let claims = all.iter().map(|(claim, _)| (*claim).to_owned()).collect();
     format!(
         "PVC {} is being deleted, so its Pods cannot start again. Each volume is retained. To recreate \
-         each PVC with its volume, run: {}",
+         each PVC with its volume, run `{}`",
         all.iter().map(describe).collect::<Vec<_>>().join(", "),
         Command::Rebind { id: site_id, at: None, claims }
     )

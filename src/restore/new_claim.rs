@@ -152,7 +152,7 @@ async fn observe(
     if status.is_none_or(|status| status.deletion.is_some()) {
         return Err(refuse(format!(
             "no Site with the ID {} is in service with the namespace {namespace}; restore the Site, or use \
-             kubectl reprieve inspect",
+             `kubectl reprieve inspect`",
             site.id
         )));
     }

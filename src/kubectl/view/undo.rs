@@ -21,13 +21,22 @@ pub fn period(source: &UndoSource, since: Time, reader: &Reader) -> String {
     format!("{what} from {} until {until}:", time(since))
 }
 
-/// Returns the command that reverses a rollback of several Sites, or an undo of changes, whose writes are in the journal too.
+/// Returns the command that reverses a rollback, or an undo of changes, whose writes are in the journal too.
 pub fn reversal(restore: &Restore) -> Option<String> {
     if restore.leads_rollbacks() {
         let status = restore.status.as_ref()?;
         let has_changed = !status.volumes.is_empty() || !status.verified_sites.is_empty();
         let command = Command::Undo { restore: &restore.name_any() };
         return has_changed.then(|| format!("To give these Sites their previous volumes, or only those that you name, run:\n  {command}\n"));
+    }
+
+    // Without a failure, the summary of a single rollback is shown, and has this command.
+    if let Some(status) = restore.status.as_ref().filter(|it| !it.failures.is_empty())
+        && let Some(plan) = status.rollback.as_ref().filter(|it| it.revert_cause.is_none())
+        && plan.volumes.iter().any(|it| it.kept_volume.is_some())
+    {
+        let command = Command::Undo { restore: &restore.name_any() };
+        return Some(format!("To give the Site its previous volumes, run:\n  {command}\n"));
     }
 
     // The undo of entries is an entry itself.

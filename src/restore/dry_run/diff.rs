@@ -107,7 +107,7 @@ fn choose(
             .or(time.map(|time| format!("at or before {time}")));
         let site = &all[0].site.name;
         let why = format!(
-            "Site {site} has no backup {}; to list them: kubectl reprieve backup ls {}",
+            "Site {site} has no backup {}; to list them, run `kubectl reprieve backup ls {}`",
             which.unwrap_or_default(),
             crate::kinds::format::site_argument(&all[0].site.id)
         );

@@ -68,7 +68,7 @@ fn named(restore: &Restore) -> &[RollbackClaim] {
 pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site, String> {
     let Some(site) = facts.site.as_ref().filter(|site| site.spec.id == id) else {
         return Err(format!(
-            "Site {name} with ID {id} does not exist; restore it with {}",
+            "Site {name} with ID {id} does not exist; restore it with `{}`",
             crate::kinds::Command::Restore { id, at: None }
         ));
     };

@@ -7,7 +7,7 @@ use kube::Api;
 
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
 use crate::cluster::{Context, describe};
-use crate::kinds::{Command, ObjectSelector, Reason, Restore, RestoreFailure, Site, Time};
+use crate::kinds::{Command, ObjectSelector, Reason, Restore, RestoreFailure, Site};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::Earlier;
 use crate::store::lineage::Lineage;
@@ -70,7 +70,8 @@ pub async fn improve_choice(
         let counted =
             newest_first.iter().find(has_more).filter(|it| is_unused(chosen, &it.location));
         let counted = counted.map(|it| {
-            notice(chosen, &it.backup, it.time, &format!("it has {} objects", it.objects))
+            let command = Command::Restore { id: &chosen.site.id, at: Some(it.time) };
+            notice(chosen, &it.backup, &format!("it has {} objects", it.objects), &command)
         });
         choice.notices.extend(held.or(counted));
     }
@@ -145,13 +146,11 @@ async fn use_held(
     Ok(Some(id_failure(&site.name, &site.id, Reason::FullerBackup, message)))
 }
 
-fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailure {
+fn notice(chosen: &Chosen, fuller: &str, why: &str, command: &Command) -> RestoreFailure {
     let message = format!(
         "this Restore uses backup {} with {} objects. The older backup {fuller} lacks all later work, but \
-         {why}. If those were lost by accident, run: {}",
-        chosen.backup.name,
-        chosen.backup.objects,
-        Command::Restore { id: &chosen.site.id, at: Some(time) }
+         {why}. If those were lost by accident, run `{command}`",
+        chosen.backup.name, chosen.backup.objects,
     );
     id_failure(&chosen.site.name, &chosen.site.id, Reason::FullerBackup, message)
 }
@@ -178,14 +177,10 @@ fn more_of_kind(
             .lost_in(used)
             .into_iter()
             .find(|(_, kind)| is_selected(kind))?;
-        let mut found = notice(
-            chosen,
-            &entry.backup,
-            entry.time,
-            &format!("it has {more} more of the kind {kind}"),
-        );
-        found.message += &format!(" --object {kind}");
-        Some(found)
+        let (id, at) = (&chosen.site.id, Some(entry.time));
+        let command = Command::RestoreObject { id, at, object: kind.to_string() };
+        let why = format!("it has {more} more of the kind {kind}");
+        Some(notice(chosen, &entry.backup, &why, &command))
     })
 }
 

@@ -44,6 +44,18 @@ impl Office {
         self.merge("configmap members-of-db -n acme", &json!({"data": {"id": id}}));
     }
 
+    /// Deploys the Store on a new volume, once its first PVC is gone.
+    fn deploy_again(&self) {
+        self.admin.wait_until("pv acme-disk", "released", |it| it["status"]["phase"] == "Released");
+        let replacement =
+            DATABASE.replace("TENANT-disk", "second").replace("Handle: TENANT", "Handle: second");
+        self.admin
+            .apply(&(replacement.replace("TENANT", "acme") + "---\n" + include_str!("store.yaml")))
+            .expect_ok();
+        self.operate("second");
+        self.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
+    }
+
     /// Returns when the undo has fenced a PVC whose Pod does not stop.
     fn start_stuck_swap(&self, undo: &str) {
         self.kubectl("label pod db-0 -n acme slow=true");
@@ -136,15 +148,7 @@ async fn declared_state_goes_back_behind_a_fence_and_only_with_its_volume() {
 
     let undo = undo_from_now();
     office.kubectl("delete store/db configmap/members-of-db pvc/data-db-0 -n acme");
-    office.admin.wait_until("pv acme-disk", "released", |it| it["status"]["phase"] == "Released");
-    let replacement =
-        DATABASE.replace("TENANT-disk", "second").replace("Handle: TENANT", "Handle: second");
-    office
-        .admin
-        .apply(&(replacement.replace("TENANT", "acme") + "---\n" + include_str!("store.yaml")))
-        .expect_ok();
-    office.operate("second");
-    office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
+    office.deploy_again();
 
     // Deleting the undo reverts its swap.
     office.admin.apply(include_str!("slow_pods.yaml")).expect_ok();
@@ -194,6 +198,26 @@ async fn declared_state_goes_back_behind_a_fence_and_only_with_its_volume() {
     office.kubectl("delete restores --all");
     office.restart_operator().await;
     office.expect_no_fence();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_volume_goes_back_without_its_state_only_on_request() {
+    let Some(office) = Office::with_store().await else { return };
+    let before = office.database("acme");
+    office.merge("dpol default", &json!({"spec": {"recycleBin": {"changes": false}}}));
+    office.wait_for_journal("Store.example.com");
+
+    let undo = undo_from_now() + " --object=pvc/acme/data-db-0 --yes";
+    office.kubectl("delete sts/db pvc/data-db-0 -n acme");
+    office.deploy_again();
+    let replacement = office.database("acme");
+
+    office.run("oncall", &undo, 3, &["cannot go back with the volumes"]);
+    assert_eq!(office.database("acme"), replacement);
+
+    office.run("oncall", &format!("{undo} --accept-data-loss"), 0, &[]);
+    assert_eq!(office.database("acme"), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -237,7 +237,7 @@ fn only_asks_for_a_check(stage: &Stage, output: &str) -> bool {
     let named =
         elements(&all["items"]).iter().filter(|it| words.contains(&text(&it["metadata"]["name"])));
     let failures = Vec::from_iter(named.flat_map(|it| elements(&it["status"]["failures"])));
-    output.contains("may not fit each other")
+    Vec::from_iter(output.split_whitespace()).join(" ").contains("may not fit each other")
         && !failures.is_empty()
         && failures.iter().all(|it| it["reason"] == "SavedSeparately")
 }
