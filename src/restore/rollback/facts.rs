@@ -98,6 +98,8 @@ pub struct FoundState {
     pub left: Vec<(ObjectKey, String)>,
     /// Those of them whose volumes all go back, so that they will not fit.
     pub stuck: Vec<(ObjectKey, String)>,
+    /// The custom resources that the fence pauses.
+    pub paused: Vec<String>,
 }
 
 /// The Site of a rollback, and its backup.

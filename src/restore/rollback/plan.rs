@@ -179,7 +179,7 @@ pub fn plan(
     let workloads: BTreeSet<_> = volumes
         .iter()
         .flat_map(|it| workloads_of(facts, &it.claim))
-        .chain(pods.keys().cloned())
+        .chain(pods.keys().chain(&facts.state.paused).cloned())
         .collect();
     let primaries: Vec<_> =
         units::of(facts, &volumes).iter().filter_map(|unit| unit.primary().ok()?).collect();

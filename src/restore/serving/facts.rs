@@ -13,7 +13,7 @@ use crate::cluster::objects::managers::last_write;
 use crate::cluster::objects::outline::repository;
 use crate::cluster::objects::readiness::{is_finished, readiness, status_changed};
 use crate::cluster::objects::request_path::items;
-use crate::cluster::objects::third_party::Controller;
+use crate::cluster::objects::third_party::{Controller, rules_of};
 use crate::hold::operated::Operated;
 use crate::journal::facts::Instance;
 use crate::kinds::{Reach, RollbackStatus, Time};
@@ -44,7 +44,13 @@ pub struct Expected {
 
 impl Expected {
     pub fn add_rollback(&mut self, plan: &RollbackStatus) {
-        self.workloads.extend(plan.workloads.iter().map(|path| (path.clone(), Need::Ready)));
+        // A resource that is only paused leaves its Pods to a workload.
+        let has_pods = |path: &&String| {
+            let is_known = |key: ObjectKey| key.group.is_empty() || rules_of(&key).pods.is_some();
+            path.parse().is_ok_and(is_known) || plan.pods.contains_key(*path)
+        };
+        let running = plan.workloads.iter().filter(has_pods);
+        self.workloads.extend(running.map(|path| (path.clone(), Need::Ready)));
         self.pods.extend(plan.pods.clone());
         self.archived_services
             .extend(plan.services.iter().filter_map(|it| it.parse::<ObjectKey>().ok()));

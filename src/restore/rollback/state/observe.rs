@@ -18,7 +18,7 @@ use crate::cluster::objects::third_party::rules_of;
 use crate::cluster::objects::transient::has_recorded_changes;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result, list_where};
-use crate::hold::operated::{declarations, list_described};
+use crate::hold::operated::{Described, declarations, list_described};
 use crate::kinds::{Backup, Restore, RollbackStateObject, RollbackStatus, RollbackVolume, Site};
 use crate::restore::backups;
 use crate::restore::rollback::facts::{Facts, FoundState, original, starts_empty};
@@ -63,10 +63,16 @@ pub async fn find(
     plan: &RollbackStatus,
 ) -> Result<FoundState> {
     let mut found = FoundState::default();
-    let Some(site) = facts.site.as_ref().filter(|_| plan.volumes.iter().any(goes_back)) else {
+    let Some(site) = &facts.site else { return Ok(found) };
+
+    let owners = described_owners(&context.cluster, site, plan).await?;
+    let paused = owners.iter().filter(|it| !it.missing_pause().is_empty());
+    found.paused = paused.map(|it| it.object.key.to_string()).collect();
+    if !plan.volumes.iter().any(goes_back) {
         return Ok(found);
-    };
-    let all = candidates(&context.cluster, facts, site, plan).await?;
+    }
+
+    let all = candidates(&context.cluster, facts, &owners, plan).await?;
 
     let mut by_moment: BTreeMap<Moment, BTreeMap<ObjectKey, Value>> = BTreeMap::new();
     for (key, candidate) in &all {
@@ -248,10 +254,24 @@ async fn moment_of(
     volumes.iter().map(|it| it.released.unwrap_or(context.cluster.now())).max().map(Moment::Journal)
 }
 
+/// Returns the custom resources that use the planned PVCs, and have a known pause or state.
+async fn described_owners(
+    ctx: &Context,
+    site: &Site,
+    plan: &RollbackStatus,
+) -> Result<Vec<Described>> {
+    let namespaces = plan.volumes.iter().map(|it| split_claim(&it.claim).0.to_owned()).collect();
+    let entries = declarations(ctx, &site.spec.policy_ref.name).await?;
+
+    let mut all = list_described(ctx, &entries, &namespaces).await?;
+    all.retain(|owner| plan.volumes.iter().any(|it| owner.object.uses(&it.claim)));
+    Ok(all)
+}
+
 async fn candidates(
     ctx: &Context,
     facts: &Facts,
-    site: &Site,
+    owners: &[Described],
     plan: &RollbackStatus,
 ) -> Result<BTreeMap<ObjectKey, Candidate>> {
     let planned: BTreeSet<&String> = plan.volumes.iter().map(|it| &it.claim).collect();
@@ -301,10 +321,8 @@ async fn candidates(
         }
     }
 
-    let entries = declarations(ctx, &site.spec.policy_ref.name).await?;
-    for owner in list_described(ctx, &entries, &namespaces).await? {
-        let is_affected = planned.iter().any(|claim| owner.object.uses(claim));
-        for (key, fields) in owner.state().into_iter().filter(|_| is_affected) {
+    for owner in owners {
+        for (key, fields) in owner.state() {
             let Some((_, live)) = ctx.read_object(&key).await? else { continue };
             let candidate = all.entry(key).or_insert(Candidate { live, ..Candidate::default() });
             candidate
