@@ -154,14 +154,19 @@ fn lost_resource<'a>(facts: &Facts<'a>, deletion: Open<'a>) -> Option<Damage<'a>
         claims.filter(|it| it.role == Role::Claim && it.owner.as_ref() == Some(&event.key)),
     );
 
-    let is_successor =
-        |it: &ObjectKey| it.is(&event.key.group, &event.key.kind) && *it != event.key;
+    let is_sibling = |it: &ObjectKey| it.is(&event.key.group, &event.key.kind) && *it != event.key;
     let has_data = facts.tenant.all(Role::Claim).any(|claim| {
-        claim.owner.iter().any(is_successor)
+        let is_newer = lost.iter().all(|it| it.created < claim.created);
+        is_newer && claim.owner.iter().any(is_sibling)
             || claim.is_restored && lost.iter().any(|it| it.key == claim.key)
     });
-    let is_missed =
-        !lost.is_empty() && !has_data && !is_pruned(deletion) && facts.may_have_lost_data(event);
+    // A release that replaces the resource also counts as its pruner.
+    let is_recreated =
+        facts.tenant.all(Role::Claim).any(|it| it.owner.as_ref() == Some(&event.key));
+    let is_missed = !lost.is_empty()
+        && !has_data
+        && (is_recreated || !is_pruned(deletion))
+        && facts.may_have_lost_data(event);
     is_missed.then(|| Damage::of_deletion(facts, HealthState::AtRisk, deletion))
 }
 
