@@ -23,7 +23,7 @@ pub struct Access {
     pub outdated: BTreeMap<ObjectKey, &'static str>,
     /// Why the journal may lack some of these events.
     pub gap: Option<String>,
-    /// The outages of this cluster's journal that concern permissions or keys.
+    /// The outages of this cluster's journal that concern permissions or keys, and its unread deletions.
     pub outages: Vec<Gap>,
     /// The objects whose deletion the journal has seen.
     pub deleted: BTreeSet<ObjectKey>,

@@ -42,7 +42,12 @@ impl RestoreContext {
         let mut archives = Archives::default();
         access.outages = self.journal_outages(job, since).await;
         let (events, unread) = self.access_events(job, &mut archives, since).await?;
-        access.gap = unread.or(access.outages.first().map(|it| it.cause.clone()));
+        let mut gaps = unread.iter().map(|it| &it.1).chain(&access.outages);
+        access.gap = gaps.next().map(|it| it.cause.clone());
+        let hides_deletions = |(events, gap): &(Events, Gap)| {
+            *events == Events::Deletions && gap.fault != Fault::Unrecorded
+        };
+        access.outages.extend(unread.into_iter().filter(hides_deletions).map(|it| it.1));
 
         let deletions = Vec::from_iter(events.iter().filter(|it| it.origin == Origin::Deletion));
         access.deleted = deletions.iter().map(|it| it.key.clone()).filter(is_access).collect();
@@ -132,18 +137,18 @@ impl RestoreContext {
         outages
     }
 
-    /// Returns the events of permissions and keys, and the deletions that show an accident, oldest first, and the cause of a gap.
+    /// Returns the events of permissions and keys, and the deletions that show an accident, oldest first, and what could not be read.
     async fn access_events(
         &self,
         job: &Job,
         archives: &mut Archives,
         since: Time,
-    ) -> Result<(Vec<Version>, Option<String>), Interrupted> {
+    ) -> Result<(Vec<Version>, Vec<(Events, Gap)>), Interrupted> {
         let unavailable = |error| Interrupted::unreadable(job, &error);
         let journal = Journal::open(&self.store, &job.site, "", None, self.created)
             .await
             .map_err(unavailable)?;
-        let (mut all, mut gap) = (vec![], None);
+        let (mut all, mut unread) = (vec![], vec![]);
         for events in [Events::Deletions, Events::Changes, Events::Creations] {
             let query =
                 Query { events, since, until: None, last_files: Some((MAX_FILES, self.created)) };
@@ -154,11 +159,8 @@ impl RestoreContext {
             };
             let read = journal.read(archives, query, is_wanted).await.map_err(unavailable)?;
             all.extend(read.versions);
-            gap = gap.or(read
-                .gaps
-                .into_iter()
-                .find(|it| it.fault != Fault::StalledWriter)
-                .map(|it| it.cause));
+            let gaps = read.gaps.into_iter().filter(|it| it.fault != Fault::StalledWriter);
+            unread.extend(gaps.map(|it| (events, it)));
         }
 
         // This Restore's own writes change nothing. Resource versions differ between clusters, so the time comes first.
@@ -167,7 +169,7 @@ impl RestoreContext {
                 && it.seen <= self.created.plus_seconds(SLACK_SECONDS)
         });
         all.sort_by_key(|it| (it.seen, it.position()));
-        Ok((all, gap))
+        Ok((all, unread))
     }
 
     /// Returns the archived versions of these objects, and the workloads that may read them.
