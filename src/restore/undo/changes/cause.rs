@@ -16,6 +16,7 @@ pub enum Cause {
     Suspension,
     MissedRun,
     NewVolume,
+    OnlyNewVolumes,
     NotRemoved,
     Irremovable,
     Adopted,
@@ -35,6 +36,8 @@ impl Cause {
                 | Self::StandIn
                 | Self::Password
                 | Self::MissedRun
+                | Self::LastState
+                | Self::OnlyNewVolumes
         )
     }
 
@@ -65,10 +68,12 @@ impl Cause {
             Self::MissedRun => {
                 "resuming them can start a run at once (to resume one anyway, name it with --object)"
             }
-            Self::NewVolume => {
+            Self::NewVolume | Self::OnlyNewVolumes => {
                 "their replicas have started again on new volumes (to swap an earlier volume in, name its PVC with --object)"
             }
-            Self::LastState => "a deleted database or App needs its last state",
+            Self::LastState => {
+                "a deleted database or App needs its last state (edit them yourself)"
+            }
             Self::Controlled => {
                 "they follow their App or controller, which would overwrite them again (to undo one anyway, name it with --object)"
             }

@@ -65,7 +65,10 @@ pub fn decide<'a>(facts: &Facts<'a>, bodies: Option<&Bodies>) -> Option<Decision
     };
     let is_back = facts.live.as_ref().is_some_and(|it| it.has(first.content));
     if let Some(cause) = obstacle(facts, first) {
-        decision.causes.extend(changed.filter(|_| !is_back).map(|_| cause));
+        let comes_back = cause == Cause::LastState
+            && facts.live.is_none()
+            && facts.deleted.is_some_and(|it| it.content.is_some() && it.content == first.content);
+        decision.causes.extend(changed.filter(|_| !is_back && !comes_back).map(|_| cause));
         return Some(decision);
     }
 

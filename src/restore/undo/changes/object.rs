@@ -245,12 +245,22 @@ impl<'a> Planner<'_, 'a> {
         let Some(set) = facts.changes().next().filter(|it| !it.claim_templates.is_empty()) else {
             return Ok(());
         };
-        for claim in needs::find(&mut self.workloads, facts, set).await? {
-            if claim.is_pvc()
-                && !self.chosen.contains_key(&claim)
-                && self.scope.live(&claim).await?.is_some_and(|it| !created_by_us(&it, ""))
+        let mut lost = needs::find(&mut self.workloads, facts, set).await?;
+        lost.retain(ObjectKey::is_pvc);
+
+        // A member that has kept its PVC can pass the data on.
+        let is_lost = |ordinal| {
+            let suffix = format!("-{}-{ordinal}", set.key.name);
+            lost.iter().any(|it| it.name.ends_with(&suffix))
+        };
+        let has_lost_all = !set.ordinals.is_empty() && set.ordinals.clone().all(is_lost);
+        let cause = if has_lost_all { Cause::OnlyNewVolumes } else { Cause::NewVolume };
+
+        for claim in &lost {
+            if !self.chosen.contains_key(claim)
+                && self.scope.live(claim).await?.is_some_and(|it| !created_by_us(&it, ""))
             {
-                self.planned.leave(&claim, Cause::NewVolume);
+                self.planned.leave(claim, cause);
             }
         }
         Ok(())

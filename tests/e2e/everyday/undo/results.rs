@@ -13,6 +13,10 @@ const TOPICS: &str = "
  spec: {group: kafka.strimzi.io, scope: Namespaced, names: {kind: KafkaTopic, plural: kafkatopics},
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}";
 
+const EMPTY_DISK: &str = "
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: empty}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce],
+ claimRef: {namespace: acme, name: data-db-0}, csi: {driver: disks.example.com, volumeHandle: empty}}}";
+
 const STACKS: &str = "
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: stacks.example.com},
  spec: {group: example.com, scope: Namespaced, names: {kind: Stack, plural: stacks},
@@ -116,6 +120,58 @@ async fn a_kind_that_the_policy_calls_external_returns_without_success() {
 
         expect_condition(&ended(&office.admin, name), "Succeeded", &[expected]);
         assert!(office.has(&format!("stack {name} -n acme")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_database_that_has_restarted_on_empty_volumes_is_no_success() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let deletes =
+        json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}});
+    office.kubectl(&format!("patch sts db -n acme -p {deletes}"));
+    let volume = || office.admin.get("pvc data-db-0 -n acme")["spec"]["volumeName"].take();
+
+    let undo = undo_from_now() + " --changes --yes";
+    office.kubectl("scale sts db -n acme --replicas=0");
+    office.admin.wait_until("pv acme-disk", "released", |it| it["status"]["phase"] == "Released");
+    office.admin.set_up(EMPTY_DISK);
+    office.kubectl("scale sts db -n acme --replicas=1");
+    office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
+
+    office.run("oncall", &undo, 3, &["on new volumes", "data-db-0"]);
+    assert_eq!(volume(), "empty");
+    office.run("oncall", &format!("{undo} --object=pvc/data-db-0"), 0, &[]);
+    assert_eq!(volume(), "acme-disk");
+    office.run("oncall", &undo, 0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_database_that_would_return_with_its_bad_value_is_no_success() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    let definition = STACKS.replace("example.com", "postgresql.cnpg.io");
+    office.admin.set_up(&definition.replace("Stack", "Cluster").replace("stacks", "clusters"));
+    office.kubectl("wait --for=condition=Established crd/clusters.postgresql.cnpg.io");
+    let cluster = |image: &str| {
+        let object = json!({"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "metadata": {"name": "db"},
+            "spec": {"instances": 1, "imageName": image},
+            "status": {"currentPrimary": "db-1", "targetPrimary": "db-1", "instanceNames": ["db-1"]}});
+        office.deploy("acme", "helm", &object.to_string());
+    };
+    office.wait_for_journal("Cluster.postgresql.cnpg.io");
+
+    for last in ["good", "bad"] {
+        cluster("good");
+        let undo = undo_from_now() + " --changes --dry-run -ojson";
+        cluster("worse");
+        cluster(last);
+        office.kubectl("delete cluster db -n acme");
+
+        let plan = PluginUser(office.kubeconfig("oncall")).output(&Vec::from_iter(undo.split(' ')));
+        let plan: Value = serde_json::from_slice(&plan.stdout).expect("a plan");
+        let fails = plan["failures"].to_string().contains("ChangesNotUndone");
+        assert_eq!(fails, last == "bad", "{plan:#}");
     }
 }
 
