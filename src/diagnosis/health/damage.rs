@@ -2,6 +2,7 @@
 
 use super::facts::{Facts, Open, held_for, is_not_ready_for};
 use super::history;
+use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
 use crate::journal::details::Writer;
@@ -72,7 +73,7 @@ pub fn find<'a>(facts: &Facts<'a>) -> Vec<Damage<'a>> {
             all.extend(terminating(facts, claim).or_else(|| new_disk(facts, claim, user)));
         }
     }
-    all.extend(deletions().filter_map(|it| lost_resource(facts, it)));
+    all.extend(facts.events().filter(is_missed).filter_map(|it| lost_resource(facts, it)));
     let missing = facts.survey.problems.iter().filter_map(|it| match &it.symptom {
         Symptom::Missing(need) if need.key.is_none() => facts.last_deletion(&need.object),
         _ => None,
@@ -146,10 +147,19 @@ fn lost_workload<'a>(facts: &Facts<'a>, deletion: Open<'a>) -> Option<Damage<'a>
 }
 
 /// An operator can run Pods without a workload, so only its PVCs show that a custom resource had data.
+/// Its own deletion already counts as undone once a sync has created it again.
 fn lost_resource<'a>(facts: &Facts<'a>, deletion: Open<'a>) -> Option<Damage<'a>> {
     let event = deletion.event;
-    event.outline.as_ref().filter(|it| it.role == Role::Operated)?;
-    let claims = facts.open(Action::Deleted).filter_map(|it| it.event.outline.as_deref());
+    if event.action != Action::Deleted
+        || event.writer.is_reprieve()
+        || !can_be_marked(&event.key.group)
+    {
+        return None;
+    }
+
+    let claims =
+        deletion.part.events.iter().filter(|it| it.action == Action::Deleted && it.is_open());
+    let claims = claims.filter_map(|it| it.outline.as_deref());
     let lost = Vec::from_iter(
         claims.filter(|it| it.role == Role::Claim && it.owner.as_ref() == Some(&event.key)),
     );

@@ -42,7 +42,8 @@ pub fn is_destructive(entry: &Entry) -> bool {
 }
 
 pub fn undone<'a>(events: impl Iterator<Item = &'a Event> + Clone) -> Undone {
-    let weight = |it: &Event| (!it.is_routine, !it.is_controlled);
+    // A recreated owner brings back all that it had, apart from the data of its PVCs.
+    let weight = |it: &Event| (!it.is_routine, !it.is_controlled || it.key.is_pvc());
     let highest = events.clone().map(weight).max();
     let (done, open): (Vec<_>, Vec<_>) =
         events.filter(|it| Some(weight(it)) == highest).partition(|it| it.is_undone);

@@ -85,6 +85,9 @@ async fn a_cluster_that_is_recreated_during_the_shutdown_gets_the_old_volumes() 
     tenant.wait_until("pvc db-1", "gone", |live| live.is_null());
     tenant.deploy();
     tenant.wait_until("pvc db-1", "a new one", |live| live["status"]["phase"] == "Bound");
+    tenant.wait_until("site acme", "the loss", |it| it["status"]["serving"]["state"] == "AtRisk");
+    let timeline = tenant.reprieve("timeline -o wide", 0, &[]);
+    assert!(!timeline.contains("client; undone"), "{timeline}");
     tenant.reprieve(&format!("{undo} --yes --revert"), 0, &[]);
     tenant.expect_recovered();
 }
