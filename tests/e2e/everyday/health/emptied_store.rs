@@ -27,7 +27,10 @@ impl Office {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_store_raises_an_alert_and_stops_expiry_until_it_is_resolved() {
-    let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let Some(mut office) = Office::with_unsaved_databases(&["acme", "bolt"], &["bolt"]).await
+    else {
+        return;
+    };
     let step = steps();
     let store = office.sandbox.store_dir();
     let saved = tempfile::tempdir().expect("a directory");

@@ -8,7 +8,8 @@ use crate::support::user::{APP, sample};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
-    let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
+    let sites = ["acme", "bolt", "cork"];
+    let Some(mut office) = Office::with_unsaved_databases(&sites, &["cork"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
     office.kubectl("wait --for=condition=Ready app/shop -n acme");
     let before = ["acme", "bolt"].map(|site| {
@@ -20,7 +21,7 @@ async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     office.admin.wait_for_state("no-shop", "Completed");
     expect_invariants(&office.sandbox);
     office.0.operator.process_mut().kill().expect("the operator stops");
-    ["acme", "bolt", "cork"].into_iter().for_each(|site| office.script(site));
+    sites.into_iter().for_each(|site| office.script(site));
     // No watch can resume after this.
     office
         .0

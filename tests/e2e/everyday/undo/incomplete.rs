@@ -10,9 +10,9 @@ use crate::support::user::condition;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn an_undo_fails_for_a_time_without_a_bin_or_a_backup() {
-    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
-    let suspend = json!({"spec": {"backup": {"schedule": "none", "suspend": true}}});
-    office.kubectl(&format!("patch site bolt --type=merge -p {suspend}"));
+    let Some(office) = Office::with_unsaved_databases(&["acme", "bolt"], &["bolt"]).await else {
+        return;
+    };
     office.run("oncall", "backup acme", 0, &[]);
     turn_off_bin(&office.sandbox);
     office.admin.wait_until("configmap reprieve-journal -n reprieve-system", "no bin", |it| {

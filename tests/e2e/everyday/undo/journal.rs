@@ -8,7 +8,10 @@ use crate::support::expiry::Housekeeper;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
-    let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let Some(mut office) = Office::with_unsaved_databases(&["acme", "bolt"], &["bolt"]).await
+    else {
+        return;
+    };
     office.kubectl("create quota rare -n acme --hard=configmaps=50");
     office.kubectl("create configmap unwanted -n acme");
     office.kubectl("delete configmap unwanted -n acme");

@@ -37,7 +37,7 @@ mod wrong_id;
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Office;
 use crate::support::checks::text;
@@ -51,11 +51,19 @@ pub fn undo_from_now() -> String {
 }
 
 impl Office {
-    /// Creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
+    /// Creates Sites that have a database. Their IDs start at `site-1`, and their first backup follows a minute later.
     pub(super) async fn with_databases(sites: &[&str]) -> Option<Self> {
+        Self::with_unsaved_databases(sites, &[]).await
+    }
+
+    /// The `unsaved` ones among the Sites get no automatic backup, however long the test takes.
+    pub(super) async fn with_unsaved_databases(sites: &[&str], unsaved: &[&str]) -> Option<Self> {
         let office = Self::start().await?;
         for (site, number) in sites.iter().zip(1..) {
-            let spec = format!("{{id: site-{number}, tenant: {{name: {site}}}}}");
+            let mut spec = json!({"id": format!("site-{number}"), "tenant": {"name": site}});
+            if unsaved.contains(site) {
+                spec["backup"] = json!({"schedule": "none", "suspend": true});
+            }
             office.admin.set_up(&format!("{{apiVersion: reprieve.dev/v1alpha1, kind: Site, metadata: {{name: {site}}}, spec: {spec}}}"));
             office.admin.wait_until(&format!("site {site}"), "active", |it| {
                 it["status"]["state"] == "Active"
