@@ -15,7 +15,7 @@ Reprieve backs up and restores custom resources of any kind. It has further rule
 | Ready or finished | Says how many ready Pods the object needs, or how an object that runs once reports its end. A finished object does not run again. |
 | Real controller | Names the version against which Reprieve's tests run the row. **The tests do not run the controllers of the other rows**, so try a recovery before you rely on one. |
 
-The first matching row applies. A row without any rule leaves its kinds to the general rules. You can
+The first matching row applies. The kinds of a row without \"Keep\" have no data beyond their PVCs. You can
 [describe further kinds](../databases.md#describe-your-operator) in a DeletionPolicy.
 
 | API groups | Kinds | Stop | Pause | State | Keep | Ready or finished | Real controller |

@@ -1,8 +1,11 @@
 //! Kinds of custom resources that own data outside the cluster, and how to make their controllers keep
 //! that data when the object is deleted. Pure.
 
+use std::cell::LazyCell;
+
 use serde_json::{Value, json};
 
+use crate::cluster::objects::finalizers;
 use crate::cluster::objects::hold_record::{Mark, can_be_marked, value_at};
 use crate::cluster::objects::third_party::{Keep, rules_for};
 use crate::kinds::ExternalKind;
@@ -24,25 +27,33 @@ pub fn owns_external_data(group: &str, kind: &str) -> bool {
     rules_for(group, kind).is_external
 }
 
-/// Whether the deletion of an object takes data that none of its own PVCs has, as that of a topic in a broker does.
+/// Whether the deletion of an object may take data that none of its own PVCs has, as that of a topic in a broker does.
+/// For a kind that nothing describes, its name or a finalizer is the evidence.
 pub fn takes_data(
     (group, kind): (&str, &str),
     entries: &[ExternalKind],
     object: impl FnOnce() -> Value,
 ) -> bool {
-    let is_declared = entries.iter().any(|it| describes(it, group, kind));
-    (is_declared || stands_for_data(group, kind))
-        && !keeps_data(&mechanisms(group, kind, entries), &object())
+    let known = mechanisms(group, kind, entries);
+    let object = LazyCell::new(object);
+    let is_suspect = || {
+        is_named_after_data(kind) || can_be_marked(group) && finalizers::has_third_party(&object)
+    };
+
+    let has_data = !known.is_empty() || !rules_for(group, kind).is_listed() && is_suspect();
+    has_data && !keeps_data(&known, &object)
 }
 
-fn stands_for_data(group: &str, kind: &str) -> bool {
+/// Whether the hold of a deletion can make the controller of this kind keep its data.
+pub fn hold_keeps_data(group: &str, kind: &str, entries: &[ExternalKind]) -> bool {
+    let known = mechanisms(group, kind, entries);
+    !known.is_empty() && !known.contains(&Mechanism::Unknown)
+}
+
+fn is_named_after_data(kind: &str) -> bool {
     const NOUNS: [&str; 8] =
         ["Bucket", "BucketClaim", "Database", "Keyspace", "Queue", "Stream", "Table", "Topic"];
-    // These are a scheduler's queue and a list of images.
-    const OTHERS: [&str; 3] = ["kueue.x-k8s.io", "scheduling.volcano.sh", "image.openshift.io"];
-
-    let is_named_so = NOUNS.iter().any(|it| kind.ends_with(it)) && !kind.ends_with("RouteTable");
-    owns_external_data(group, kind) || is_named_so && !OTHERS.contains(&group)
+    NOUNS.iter().any(|it| kind.ends_with(it)) && !kind.ends_with("RouteTable")
 }
 
 fn keeps_data(known: &[Mechanism], object: &Value) -> bool {
@@ -205,6 +216,39 @@ mod tests {
             let object = json!({"spec": spec});
             let is_lost = takes_data((group, kind), &entries, || object.clone());
             assert_eq!(is_lost, expected, "{kind} {object}");
+        }
+    }
+
+    #[test]
+    fn a_finalizer_of_an_unlisted_kind_may_take_data() {
+        for (group, kind, finalizer, spec, expected) in [
+            ("example.com", "Index", "example.com/drop", json!({}), true),
+            (
+                "example.com",
+                "Index",
+                "example.com/drop",
+                json!({"deletionPolicy": "Retain"}),
+                false,
+            ),
+            ("example.com", "Index", "foregroundDeletion", json!({}), false),
+            (
+                "external-secrets.io",
+                "ExternalSecret",
+                "external-secrets.io/clean",
+                json!({}),
+                false,
+            ),
+            ("source.toolkit.fluxcd.io", "Bucket", "finalizers.fluxcd.io", json!({}), false),
+            ("rabbitmq.com", "Vhost", "rabbitmq.com/vhost", json!({}), true),
+            ("networking.k8s.io", "Ingress", "example.com/balancer", json!({}), false),
+            ("reprieve.dev", "App", "example.com/slow", json!({}), false),
+        ] {
+            let object = json!({"metadata": {"finalizers": [finalizer]}, "spec": spec});
+            assert_eq!(
+                takes_data((group, kind), &[], || object.clone()),
+                expected,
+                "{kind} {object}"
+            );
         }
     }
 

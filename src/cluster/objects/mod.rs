@@ -16,6 +16,7 @@ pub mod ended_backup;
 pub mod endpoints;
 pub mod exclusions;
 pub mod external;
+pub mod finalizers;
 pub mod gaps;
 pub mod hold_record;
 pub mod holder;

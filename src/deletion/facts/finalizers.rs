@@ -2,6 +2,7 @@
 //! finalizer, which never happens if the hold has stopped that controller. Pure.
 
 use super::advice::Advice;
+use crate::cluster::objects::finalizers::is_built_in;
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
@@ -122,15 +123,6 @@ pub(crate) fn resource_at(path: &str) -> String {
         ["", "apis", group, _, "namespaces", _, plural] => format!("{plural}.{group}"),
         _ => path.rsplit('/').next().unwrap_or_default().to_owned(),
     }
-}
-
-/// Whether Kubernetes or Reprieve removes this finalizer. Their controllers run outside any Site.
-fn is_built_in(finalizer: &str) -> bool {
-    let domain = finalizer.split_once('/').map_or("", |(domain, _)| domain);
-    let is = |of: &str| domain.strip_suffix(of).is_some_and(|b| b.is_empty() || b.ends_with('.'));
-    matches!(finalizer, "foregroundDeletion" | "orphan" | "kubernetes")
-        || is("kubernetes.io")
-        || is("reprieve.dev")
 }
 
 #[cfg(test)]

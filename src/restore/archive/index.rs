@@ -14,6 +14,7 @@ use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
+use super::rules::Live;
 use super::services::Services;
 use super::serving::{Serving, ServingPods};
 use super::transform::owner_keys;
@@ -21,7 +22,7 @@ use crate::cluster::objects::apply_order::{REVISIONS, rank};
 use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
-use crate::cluster::objects::external::takes_data;
+use crate::cluster::objects::external::{hold_keeps_data, takes_data};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::readiness::ObjectState;
@@ -93,12 +94,19 @@ pub struct Index {
     pub entries: Option<Vec<RawEntry>>,
     /// The earlier backups that are unreadable. The site is incomplete without them.
     pub unreadable: Vec<RestoreFailure>,
+    /// Whether a DeletionRequest held the Site, so that a purge may have followed this backup.
+    pub was_held: bool,
     external_kinds: Arc<[ExternalKind]>,
 }
 
 impl Index {
     pub(super) fn takes_data(&self, entry: &RawEntry) -> bool {
         takes_data((&entry.key.group, &entry.key.kind), &self.external_kinds, || entry.object())
+    }
+
+    /// Whether a purge has deleted this object, and no mark of the hold has made its controller keep the data.
+    pub(super) fn was_purged_unmarked(&self, key: &ObjectKey) -> bool {
+        self.was_held && !hold_keeps_data(&key.group, &key.kind, &self.external_kinds)
     }
 
     /// Returns the time of the backup from which this object comes.
@@ -231,6 +239,7 @@ impl IndexBuilder {
             earlier_times: HashMap::new(),
             entries: None,
             unreadable: vec![],
+            was_held: false,
             external_kinds: Arc::default(),
         };
         Self {
@@ -295,6 +304,8 @@ impl IndexBuilder {
             let site = entry.object();
             let rules = serde_json::from_value(site["spec"]["restoreStatus"].clone());
             self.rules = rules.unwrap_or_default();
+            self.index.was_held =
+                Live::of(entry).is_some_and(|it| it.status["deletion"].is_object());
             self.index.site = Some(RawEntry { live: None, ..entry.clone() });
         } else if key.is(names::GROUP, "App") {
             let named = manifests(&entry.object(), key.namespace.as_deref());

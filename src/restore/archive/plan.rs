@@ -70,6 +70,8 @@ pub struct Plan {
     pub redeployed: BTreeSet<String>,
     /// Whether the Site has just been restored from a later backup, which this one replaces.
     pub is_second_try: bool,
+    /// Whether the Site exists, but has never had a namespace, as when Git has created it in a new cluster.
+    pub is_site_new: bool,
     /// The namespaces that an existing Site had recorded.
     pub recorded_namespaces: Vec<NamespaceRef>,
     /// Objects recorded after the backup, which override their archived versions.
@@ -99,6 +101,7 @@ impl Plan {
             foreign: BTreeMap::new(),
             redeployed: BTreeSet::new(),
             is_second_try: false,
+            is_site_new: false,
             recorded_namespaces: vec![],
             late: HashMap::new(),
             only: None,
@@ -210,11 +213,12 @@ impl Plan {
             && self.claims.lacks_data(&claim.claim_name(), VolumeSource::Empty)
     }
 
-    /// Whether an object was deleted in this cluster together with data that no backup has. The data of a
+    /// Whether an object may have been deleted together with data that no backup has. A lost cluster deletes none. The data of a
     /// custom resource with its own PVCs or Pods returns with those.
     pub fn returns_empty(&self, key: &ObjectKey) -> bool {
+        let had_it_here = self.surviving_namespaces.is_some() && !self.is_site_new;
         self.item(key).is_some_and(|it| it.takes_data)
-            && self.surviving_namespaces.is_some()
+            && (had_it_here || self.index.was_purged_unmarked(key))
             && !self.claims.accepts_loss
             && !self.index.serving.contains_key(key)
             && self.index.claims.values().all(|it| it.controller.as_ref() != Some(key))

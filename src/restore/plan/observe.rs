@@ -34,6 +34,7 @@ impl RestoreContext {
 
         if let Some(before) = namespaces::namespaces_before(site) {
             plan.surviving_namespaces = Some(namespaces::surviving(&states));
+            plan.is_site_new = before.is_empty();
             plan.recorded_namespaces = before;
             self.add_newer_apps(job, site, plan).await?;
         }

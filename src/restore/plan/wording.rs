@@ -18,7 +18,7 @@ use crate::restore::removal::is_removable_kind;
 use crate::store::RawEntry;
 
 const FIELDS_SHOWN: usize = 8;
-pub const RETURNS_EMPTY: &str = "comes back without its content, if its controller has deleted that. Get it from \
+pub const RETURNS_EMPTY: &str = "comes back without its content, if its controller has deleted that. If so, get it from \
     its provider, or roll back the volumes of its server. To accept the loss, set acceptDataLoss (--accept-data-loss)";
 
 /// Returns the advice and the command for an object that can only be created anew. It has none for a kind

@@ -301,6 +301,8 @@ impl RestoreContext {
         }
         index.access = access;
         index.not_proved = reader.not_proved();
+        // A drill before the purge must not count that purge.
+        index.was_held &= !matches!(job.scope, JobScope::Drill { .. });
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);

@@ -31,7 +31,7 @@ impl Office {
     }
 
     #[track_caller]
-    fn merge(&self, object: &str, patch: &Value) {
+    pub(super) fn merge(&self, object: &str, patch: &Value) {
         self.kubectl(&format!("patch {object} --type=merge -p {patch}"));
     }
 

@@ -125,6 +125,45 @@ async fn a_kind_that_the_policy_calls_external_returns_without_success() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
+async fn an_unknown_kind_whose_finalizer_has_run_returns_without_success() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    office.admin.set_up(STACKS);
+    office.kubectl("wait --for=condition=Established crd/stacks.example.com");
+    for (name, finalizers) in [("destroyed", json!(["example.com/destroy"])), ("plain", json!([]))]
+    {
+        let stack = json!({"apiVersion": "example.com/v1", "kind": "Stack",
+            "metadata": {"name": name, "finalizers": finalizers}});
+        office.deploy("acme", "helm", &stack.to_string());
+    }
+    office.wait_for_journal("Stack.example.com");
+
+    let id = office.entry_for(|| office.kubectl("delete stack plain -n acme"));
+    office.undo(&id, 0, &[]);
+
+    let id = office.entry_for(|| {
+        office.kubectl("delete stack destroyed -n acme --wait=false");
+        office.merge("stack destroyed -n acme", &json!({"metadata": {"finalizers": null}}));
+    });
+    office.run("oncall", &format!("undo {id} --yes"), 3, &["without its content"]);
+    assert!(office.has("stack destroyed -n acme"));
+    office.run("oncall", &format!("undo {id} --yes"), 0, &[]);
+
+    office.site("fern", 2, false);
+    let stack = json!({"apiVersion": "example.com/v1", "kind": "Stack",
+        "metadata": {"name": "purged", "finalizers": ["example.com/destroy"]}});
+    office.deploy("fern", "helm", &stack.to_string());
+    office.hold("ended", "Site", &["site-2"], 10);
+    office.admin.wait_until("stack purged -n fern", "its deletion", |it| {
+        it["metadata"]["deletionTimestamp"].is_string()
+    });
+    office.merge("stack purged -n fern", &json!({"metadata": {"finalizers": null}}));
+    office.admin.wait_for_state("ended", "Completed");
+    office.run("oncall", "restore request ended", 3, &["without its content"]);
+    assert!(office.has("stack purged -n fern"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn a_database_that_has_restarted_on_empty_volumes_is_no_success() {
     let Some(office) = Office::with_databases(&["acme"]).await else { return };
     let deletes =

@@ -19,6 +19,7 @@ spec:
               type: object
               properties:
                 engine: {type: string}
+                deletionPolicy: {type: string, default: Retain}
                 size: {type: integer, default: 1}
                 assigned: {type: string}
                 parameters: {type: object, additionalProperties: {type: string}}
