@@ -23,8 +23,10 @@ pub struct Access {
     pub outdated: BTreeMap<ObjectKey, &'static str>,
     /// Why the journal may lack some of these events.
     pub gap: Option<String>,
-    /// The outages of this cluster's journal that concern permissions or keys, and its unread deletions.
+    /// The outages of this cluster's journal that concern permissions or keys.
     pub outages: Vec<Gap>,
+    /// Why a part of what the journal has recorded was not read.
+    pub unread: Option<String>,
     /// The objects whose deletion the journal has seen.
     pub deleted: BTreeSet<ObjectKey>,
 }
@@ -32,8 +34,12 @@ pub struct Access {
 impl Access {
     /// Returns an outage in which a missing grant was deleted. That may have been a revocation.
     pub fn outage_of(&self, missing: &ObjectKey) -> Option<&Gap> {
-        let is_unseen = is_access(missing) && !self.deleted.contains(missing);
-        self.outages.iter().find(|it| is_unseen && it.concerns(missing))
+        self.outages.iter().find(|it| self.went_unseen(missing) && it.concerns(missing))
+    }
+
+    /// The event of a deletion has the last version, so only a key or grant without one is in doubt.
+    pub fn went_unseen(&self, missing: &ObjectKey) -> bool {
+        is_access(missing) && !self.deleted.contains(missing)
     }
 }
 

@@ -41,13 +41,10 @@ impl RestoreContext {
 
         let mut archives = Archives::default();
         access.outages = self.journal_outages(job, since).await;
-        let (events, unread) = self.access_events(job, &mut archives, since).await?;
-        let mut gaps = unread.iter().map(|it| &it.1).chain(&access.outages);
-        access.gap = gaps.next().map(|it| it.cause.clone());
-        let hides_deletions = |(events, gap): &(Events, Gap)| {
-            *events == Events::Deletions && gap.fault != Fault::Unrecorded
-        };
-        access.outages.extend(unread.into_iter().filter(hides_deletions).map(|it| it.1));
+        let (events, gaps) = self.access_events(job, &mut archives, since).await?;
+        access.gap = gaps.iter().chain(&access.outages).next().map(|it| it.cause.clone());
+        let is_unread = |it: &Gap| it.fault != Fault::Unrecorded && it.to >= since;
+        access.unread = gaps.into_iter().find(is_unread).map(|it| it.cause);
 
         let deletions = Vec::from_iter(events.iter().filter(|it| it.origin == Origin::Deletion));
         access.deleted = deletions.iter().map(|it| it.key.clone()).filter(is_access).collect();
@@ -143,7 +140,7 @@ impl RestoreContext {
         job: &Job,
         archives: &mut Archives,
         since: Time,
-    ) -> Result<(Vec<Version>, Vec<(Events, Gap)>), Interrupted> {
+    ) -> Result<(Vec<Version>, Vec<Gap>), Interrupted> {
         let unavailable = |error| Interrupted::unreadable(job, &error);
         let journal = Journal::open(&self.store, &job.site, "", None, self.created)
             .await
@@ -159,8 +156,7 @@ impl RestoreContext {
             };
             let read = journal.read(archives, query, is_wanted).await.map_err(unavailable)?;
             all.extend(read.versions);
-            let gaps = read.gaps.into_iter().filter(|it| it.fault != Fault::StalledWriter);
-            unread.extend(gaps.map(|it| (events, it)));
+            unread.extend(read.gaps.into_iter().filter(|it| it.fault != Fault::StalledWriter));
         }
 
         // This Restore's own writes change nothing. Resource versions differ between clusters, so the time comes first.

@@ -9,6 +9,7 @@ use crate::cluster::objects::gaps::Fault;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
+use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::journal::archives::Archives;
 use crate::journal::details::Writer;
@@ -115,7 +116,8 @@ impl RestoreContext {
             .await
             .map_err(unavailable)?;
         found.added = Box::pin(self.lost_additions(&journal, plan, since)).await?;
-        found.outdated = self.outdated_access(plan).await?;
+        found.outdated = self.access_from_unread_files(plan, since).await?;
+        found.outdated.extend(self.outdated_access(plan).await?);
 
         // Whoever names a Site wants its later deletions reversed.
         if self.rules.sites == Sites::Named {
@@ -184,6 +186,41 @@ impl RestoreContext {
         Ok(all)
     }
 
+    /// Returns the keys and grants that a restore creates, although their last state may be in a part of
+    /// the journal that it has not read.
+    async fn access_from_unread_files(
+        &self,
+        plan: &Plan,
+        since: Time,
+    ) -> Result<BTreeMap<ObjectKey, String>, Interrupted> {
+        let mut all = BTreeMap::new();
+        let access = &plan.index.access;
+        let Some(cause) = &access.unread else { return Ok(all) };
+
+        for (key, item) in plan.items() {
+            // An operator issues its own again.
+            let is_controlled = controller_among(&item.owners).is_some();
+            let is_harmless = key.is_rbac() && !plan.index.grants.contains_key(key);
+            if is_controlled || is_harmless || !access.went_unseen(key) {
+                continue;
+            }
+
+            // An earlier Restore may have created it.
+            let is_restored = self.cluster.read_object(key).await?.is_some_and(|(_, it)| {
+                created_by_us(&it, &since.to_string()) && plan.is_equal(key, it, false)
+            });
+            if is_restored || !self.will_stay(key).await? {
+                let (done, verb) =
+                    if key.is_rbac() { ("revoked", "revoke") } else { ("rotated", "rotate") };
+                let why = format!(
+                    "may have been {done} after the backup, because {cause}. If so, {verb} it again"
+                );
+                all.insert(key.clone(), why);
+            }
+        }
+        Ok(all)
+    }
+
     /// Returns the grants that a restore creates, and that were deleted while the journal recorded nothing.
     async fn grants_from_outages(
         &self,
@@ -224,11 +261,7 @@ impl RestoreContext {
                 break;
             }
 
-            let query = Query {
-                until: Some(self.created),
-                last_files: Some((MAX_FILES, self.created)),
-                ..query
-            };
+            let query = Query { until: Some(self.created), ..query };
             let is_saved =
                 |key: &ObjectKey| plan.index.items.contains_key(key) || key.is("", "Namespace");
             let is_wanted = |key: &ObjectKey| query.events == Events::Deletions || !is_saved(key);

@@ -1,6 +1,7 @@
 //! An undo does not silently bring back a leaked key or revoked access.
 
 use reprieve::sandbox::Program;
+use serde_json::json;
 
 use super::entries::{command, undo_all};
 use super::{Office, undo_from_now};
@@ -62,6 +63,31 @@ async fn a_restore_of_access_that_went_in_a_gap_is_no_success() {
     let fragments = ["acme/contractor", "may have been revoked while the journal had a gap"];
     let output = office.run("oncall", "restore site site-1 --yes", 3, &fragments);
     assert!(!output.contains("staff"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_restore_of_a_key_that_was_rotated_in_unread_files_is_no_success() {
+    let Some(mut office) = Office::with_shops(&["acme"]).await else { return };
+    office.kubectl("create secret generic key -n acme --from-literal=a=leaked");
+    office.run("oncall", "backup acme", 0, &[]);
+    office.entry_for(|| office.merge("secret key -n acme", &json!({"stringData": {"a": "new"}})));
+    office.entry_for(|| office.configure("acme", "helm", "LIMIT", "2"));
+
+    // The copies stand for a busy tenant. Their names differ in the time of writing.
+    let files = office.journal_files("site-1");
+    let last = files.iter().rfind(|it| it.contains(".changes.")).expect("a file of changes");
+    let written = last.rsplit('/').next().and_then(|it| it.split('.').nth(1)).expect("a time");
+    for number in 0..1000 {
+        let copy = last.replace(written, &format!("{written}{number}"));
+        std::fs::copy(last, copy).expect("a copy");
+    }
+    in_a_gap(&mut office, "delete secret key -n acme").await;
+
+    let fragments = ["acme/key", "may have been rotated after the backup"];
+    let output = office.run("oncall", "restore site site-1 --yes", 3, &fragments);
+    assert!(!output.contains("acme/db"), "a Secret that exists is not in doubt: {output}");
+    office.run("oncall", "restore site site-1 --yes", 3, &[]);
 }
 
 const JOB: &str = "{apiVersion: batch/v1, kind: Job, metadata: {name: invoices, namespace: acme}, spec: {template: \
