@@ -93,8 +93,38 @@ fn was_lost_with_workload(earlier: &Version, later: &Version, all: &[Version]) -
     };
 
     all.iter().filter(is_loss).any(|it| {
-        let [to_earlier, to_later] =
-            [earlier, later].map(|own| it.seen.seconds_since(own.seen).abs());
-        to_earlier <= SCRIPT_SECONDS && to_earlier < to_later
+        let to_earlier = it.seen.seconds_since(earlier.seen).abs();
+        to_earlier <= SCRIPT_SECONDS && to_earlier < least_seconds_between(it, later)
     })
+}
+
+/// A replayed event has happened at some time before it was seen.
+fn least_seconds_between(one: &Version, other: &Version) -> i64 {
+    let start = |it: &Version| it.details.earliest.unwrap_or(it.seen);
+    start(one).seconds_since(other.seen).max(start(other).seconds_since(one.seen)).max(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::restore::database_fixtures::{at, claim, deleted};
+
+    #[test]
+    fn a_rotation_before_a_replayed_accident_is_no_loss() {
+        let secret = |uid: &str| {
+            let writers = [json!({"manager": "kubectl-create", "time": at(1)})];
+            let metadata =
+                json!({"name": "db", "namespace": "acme", "uid": uid, "managedFields": writers});
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
+        };
+        let mut all = deleted(&[secret("leaked"), claim("db-1", "a", "old"), secret("rotated")]);
+        all[2].seen = at(30);
+        let replaced = |all: &[Version]| superseded(&[&all[0], &all[2]], all).contains("leaked");
+        assert!(!replaced(&all), "the first one went with the PVC");
+
+        all[2].details.earliest = Some(at(1));
+        assert!(replaced(&all), "the last one may have gone with the PVC");
+    }
 }
