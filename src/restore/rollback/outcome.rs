@@ -10,11 +10,10 @@ use crate::cluster::objects::disks::members::without_ordinal;
 
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Reason, RestoreFailure, RollbackStatus};
 use crate::restore::archive;
 use crate::restore::job::failure;
-use crate::restore::serving::Expected;
+use crate::restore::serving::{Expected, has_known_pods};
 use crate::restore::verdict::{Asked, Claim, Outcome};
 
 const MAX_NOTICES: usize = 50;
@@ -161,15 +160,12 @@ pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
         .map(|it| it.path())
         .chain(facts.operated.iter().map(|it| it.key.to_string()));
     let existing: Vec<_> = existing.collect();
-    let is_listed = |path: &&String| {
-        path.parse()
-            .is_ok_and(|key: ObjectKey| key.group.is_empty() || rules_of(&key).pods.is_some())
-    };
+    let is_lacking = |path: &String| has_known_pods(path) && !existing.contains(path);
 
     Outcome {
         claims: planned.chain(others(facts, plan)).collect(),
         not_ready: facts.problems.first().map(ToString::to_string),
-        lacks_objects: plan.workloads.iter().filter(is_listed).any(|path| !existing.contains(path)),
+        lacks_objects: plan.workloads.iter().any(is_lacking),
         accepts_loss: facts.restore.spec.accept_data_loss,
     }
 }

@@ -45,10 +45,7 @@ pub struct Expected {
 impl Expected {
     pub fn add_rollback(&mut self, plan: &RollbackStatus) {
         // A resource that is only paused leaves its Pods to a workload.
-        let has_pods = |path: &&String| {
-            let is_known = |key: ObjectKey| key.group.is_empty() || rules_of(&key).pods.is_some();
-            path.parse().is_ok_and(is_known) || plan.pods.contains_key(*path)
-        };
+        let has_pods = |path: &&String| has_known_pods(path) || plan.pods.contains_key(*path);
         let running = plan.workloads.iter().filter(has_pods);
         self.workloads.extend(running.map(|path| (path.clone(), Need::Ready)));
         self.pods.extend(plan.pods.clone());
@@ -62,6 +59,11 @@ pub enum Need {
     /// It was not ready before the accident either, or it runs no Pods of its own.
     Nothing,
     Ready,
+}
+
+/// Whether a plan's entry is a built-in workload, or a custom resource whose Pods the table of kinds describes.
+pub fn has_known_pods(path: &str) -> bool {
+    path.parse().is_ok_and(|key: ObjectKey| key.group.is_empty() || rules_of(&key).pods.is_some())
 }
 
 /// Returns how a plan names a workload: `StatefulSet/acme/db`, with the group for a custom resource.

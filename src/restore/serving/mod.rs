@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result};
 
-pub use facts::{Expected, MissingPods, Need, Problem, path_of};
+pub use facts::{Expected, MissingPods, Need, Problem, has_known_pods, path_of};
 pub use observe::services;
 pub use survey::survey;
 
