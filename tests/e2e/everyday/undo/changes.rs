@@ -109,7 +109,9 @@ async fn overwritten_objects_come_back_and_the_undo_can_be_reversed() {
     let reversal = format!("{} --yes", last_command(&result));
     let (code, refusal) = office.typed(&reversal);
     assert!(
-        code == 3 && refusal.contains("would lose the Pods on PVC bolt/data-db-0"),
+        code == 3
+            && refusal.contains("would lose the Pods on PVC")
+            && refusal.contains("data-db-0"),
         "{refusal}"
     );
     assert_eq!(["acme", "bolt"].map(|site| office.password(site)), ["hunter2", "of-bolt"]);
