@@ -165,7 +165,8 @@ fn is_later(group: &ObjectGroup) -> bool {
 struct Group {
     sites: BTreeSet<String>,
     objects: BTreeSet<String>,
-    commands: BTreeSet<String>,
+    /// Those of a Site keep their order, on which a quorum can depend.
+    commands: BTreeMap<String, Vec<String>>,
 }
 
 /// Joins the remarks that differ only in their tenant and object. `more` says where the rest is.
@@ -184,7 +185,7 @@ pub fn render(remarks: &[Remark], others: Vec<Task>, more: &str) -> String {
         let group = reasons.entry((it.weight, &it.reason)).or_default().entry(text).or_default();
         group.sites.extend((!it.site.is_empty()).then(|| it.site.clone()));
         group.objects.extend(it.object.clone());
-        group.commands.extend(it.command.clone());
+        group.commands.entry(it.site.clone()).or_default().extend(it.command.clone());
     }
 
     let mut tasks = vec![];
@@ -218,7 +219,9 @@ pub fn render(remarks: &[Remark], others: Vec<Task>, more: &str) -> String {
 
 fn task(text: &str, Group { sites, objects, commands }: Group, more: &str) -> Task {
     let objects = listed(&Vec::from_iter(objects), MAX_OBJECTS);
-    let mut commands = Vec::from_iter(commands);
+    let mut seen = BTreeSet::new();
+    let mut commands = Vec::from_iter(commands.into_values().flatten());
+    commands.retain(|it| seen.insert(it.clone()));
     if commands.len() > MAX_COMMANDS {
         let rest = commands.split_off(2).len();
         commands.push(format!("# for {rest} more, {more}"));
@@ -228,5 +231,26 @@ fn task(text: &str, Group { sites, objects, commands }: Group, more: &str) -> Ta
         count: sites.len(),
         sites: Vec::from_iter(sites),
         commands,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_of_a_site_keep_their_order() {
+        let remark = |(site, command): (&str, &str)| Remark {
+            weight: Weight::Failure,
+            reason: Reason::ReplicasMayDiverge.to_string(),
+            site: site.to_owned(),
+            object: None,
+            message: "rebuild".to_owned(),
+            command: Some(command.to_owned()),
+        };
+        let remarks = [("bolt", "db-0"), ("acme", "db-2"), ("acme", "db-1"), ("bolt", "db-2")];
+
+        let text = render(&remarks.map(remark), vec![], "");
+        assert_eq!(Vec::from_iter(text.lines().skip(2).map(str::trim)), ["db-2", "db-1", "db-0"]);
     }
 }
