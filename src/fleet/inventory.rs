@@ -245,7 +245,7 @@ impl Inventories {
 
     fn record_shrunk(&self, sites: impl Iterator<Item = (Site, Size)>, at: Time) {
         let mut state = self.state();
-        for (site, size) in sites {
+        for (site, size) in sites.filter(|(site, _)| !was_restored_since(site, at)) {
             let name = site.name_any();
             let recent = state.recent.entry(name.clone()).or_default();
             let reported = site.status.as_ref().and_then(|s| s.inventory.as_ref());
@@ -302,6 +302,12 @@ fn is_purging_or_restoring(site: &Site) -> bool {
     let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
     deletion.is_some_and(|d| d.phase != DeletionPhase::Held)
         || site.annotations().contains_key(names::ANNOTATION_RESTORE)
+}
+
+/// A count that began before the end of a restore may have seen only a part of the objects.
+fn was_restored_since(site: &Site, start: Time) -> bool {
+    let restore = site.status.as_ref().and_then(|it| it.last_restore.as_ref());
+    restore.is_some_and(|it| it.verified_time >= start)
 }
 
 /// Returns whether many Sites are being purged or restored.
@@ -527,6 +533,24 @@ mod tests {
         all.record_shrunk([(site(Some(reported)), size(3, 3))].into_iter(), at(200));
         assert_eq!(all.shrunk(at(1099)), 1);
         assert_eq!(all.shrunk(at(1100)), 0, "the report has expired");
+    }
+
+    #[test]
+    fn a_count_that_overlaps_a_restore_shows_no_loss() {
+        let inventory =
+            Inventory { objects: 20, apps: 0, apps_ready: 0, bytes: 99, counted_time: at(50) };
+        let mut restored = site(Some(inventory));
+        restored.status.as_mut().unwrap().last_restore = serde_json::from_value(json!({
+            "restoreRef": {"name": "back"}, "restoreUid": "u", "objects": 20, "verifiedTime": at(50),
+        }))
+        .unwrap();
+
+        for (start, expected) in [(40, 0), (60, 1)] {
+            let all = Inventories::default();
+            let size = Size { objects: 1, ..Size::default() };
+            all.record_shrunk([(restored.clone(), size)].into_iter(), at(start));
+            assert_eq!(all.shrunk(at(70)), expected, "a count from second {start}");
+        }
     }
 
     /// The size of each step and the frequency of counts do not matter.
