@@ -54,7 +54,10 @@ fn is_meant(earlier: &Version, later: &Version, all: &[Version]) -> bool {
     }
 
     // A tool that comes later fills a gap, often with a newly generated password.
-    let is_prompt = later.instance.created <= Some(earlier.seen.plus_seconds(REPLACEMENT_SECONDS));
+    // For a replayed deletion that is not known, and only a Secret's doubt fails the undo.
+    let earliest = earlier.details.earliest.filter(|_| earlier.key.is("", "Secret"));
+    let deleted = earliest.unwrap_or(earlier.seen);
+    let is_prompt = later.instance.created <= Some(deleted.plus_seconds(REPLACEMENT_SECONDS));
     (later.is_by_hand || is_prompt)
         && !later.is_controlled
         && !was_lost_with_workload(earlier, later, all)
@@ -126,5 +129,20 @@ mod tests {
 
         all[2].details.earliest = Some(at(1));
         assert!(replaced(&all), "the last one may have gone with the PVC");
+    }
+
+    #[test]
+    fn a_secret_that_a_tool_has_replaced_during_an_outage_is_in_doubt() {
+        let secret = |uid: &str| {
+            let metadata = json!({"name": "db", "namespace": "acme", "uid": uid, "creationTimestamp": at(200)});
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
+        };
+        let mut all = deleted(&[secret("first"), claim("db-1", "a", "old"), secret("generated")]);
+        for version in &mut all {
+            (version.details.earliest, version.seen) = (Some(at(100)), at(300));
+        }
+
+        assert!(superseded(&[&all[0], &all[2]], &all).is_empty());
+        assert!(may_be_rotated(&all[0], &all[2], &all));
     }
 }
