@@ -68,7 +68,7 @@ async fn late_cancellations_and_weakened_policies_are_safe() {
 /// weaker policy of the same name, and moves the third one's Site to another policy. Returns each
 /// request's name, Site and retention end time.
 fn hold_and_weaken_policies(stage: &Stage, carol: &User) -> Vec<(String, String, Value)> {
-    let long = json!({"retention": {"minimumSeconds": 600, "defaultSeconds": 600}});
+    let long = json!({"retention": {"minimumSeconds": 3600, "defaultSeconds": 3600}});
     let production = json!({
         "environment": "Production", "quorum": {"approvals": 2, "overrideApprovals": 2},
         "alerts": {"alertmanager": {"url": "http://127.0.0.1:9"}},
@@ -78,7 +78,7 @@ fn hold_and_weaken_policies(stage: &Stage, carol: &User) -> Vec<(String, String,
     let [strict, moved] = stage.prepare("strict", &production, 2).try_into().expect("two Sites");
     let mut held = vec![];
     for (name, site, window) in
-        [("soft", soft, 600), ("strict", strict, 86_400), ("moved", moved.clone(), 86_400)]
+        [("soft", soft, 3600), ("strict", strict, 86_400), ("moved", moved.clone(), 86_400)]
     {
         stage.hold(name, std::slice::from_ref(&site), &json!({"retentionSeconds": window}));
         if name != "soft" {
