@@ -27,7 +27,7 @@ pub struct Access {
     pub outages: Vec<Gap>,
     /// Why a part of what the journal has recorded was not read.
     pub unread: Option<String>,
-    /// The objects whose deletion the journal has seen.
+    /// The keys, grants, workloads and custom resources whose deletion the journal has seen.
     pub deleted: BTreeSet<ObjectKey>,
 }
 

@@ -14,7 +14,6 @@ use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
-use super::rules::Live;
 use super::services::Services;
 use super::serving::{Serving, ServingPods};
 use super::transform::owner_keys;
@@ -94,8 +93,8 @@ pub struct Index {
     pub entries: Option<Vec<RawEntry>>,
     /// The earlier backups that are unreadable. The site is incomplete without them.
     pub unreadable: Vec<RestoreFailure>,
-    /// Whether a DeletionRequest held the Site, so that a purge may have followed this backup.
-    pub was_held: bool,
+    /// Whether the Restore asks for what a purge has deleted.
+    pub was_purged: bool,
     external_kinds: Arc<[ExternalKind]>,
 }
 
@@ -106,7 +105,7 @@ impl Index {
 
     /// Whether a purge has deleted this object, and no mark of the hold has made its controller keep the data.
     pub(super) fn was_purged_unmarked(&self, key: &ObjectKey) -> bool {
-        self.was_held && !hold_keeps_data(&key.group, &key.kind, &self.external_kinds)
+        self.was_purged && !hold_keeps_data(&key.group, &key.kind, &self.external_kinds)
     }
 
     /// Returns the time of the backup from which this object comes.
@@ -239,7 +238,7 @@ impl IndexBuilder {
             earlier_times: HashMap::new(),
             entries: None,
             unreadable: vec![],
-            was_held: false,
+            was_purged: false,
             external_kinds: Arc::default(),
         };
         Self {
@@ -304,8 +303,6 @@ impl IndexBuilder {
             let site = entry.object();
             let rules = serde_json::from_value(site["spec"]["restoreStatus"].clone());
             self.rules = rules.unwrap_or_default();
-            self.index.was_held =
-                Live::of(entry).is_some_and(|it| it.status["deletion"].is_object());
             self.index.site = Some(RawEntry { live: None, ..entry.clone() });
         } else if key.is(names::GROUP, "App") {
             let named = manifests(&entry.object(), key.namespace.as_deref());

@@ -216,7 +216,8 @@ impl Plan {
     /// Whether an object may have been deleted together with data that no backup has. A lost cluster deletes none. The data of a
     /// custom resource with its own PVCs or Pods returns with those.
     pub fn returns_empty(&self, key: &ObjectKey) -> bool {
-        let had_it_here = self.surviving_namespaces.is_some() && !self.is_site_new;
+        let had_it_here = self.surviving_namespaces.is_some() && !self.is_site_new
+            || self.index.access.deleted.contains(key);
         self.item(key).is_some_and(|it| it.takes_data)
             && (had_it_here || self.index.was_purged_unmarked(key))
             && !self.claims.accepts_loss

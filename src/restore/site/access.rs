@@ -47,7 +47,7 @@ impl RestoreContext {
         access.unread = gaps.into_iter().find(is_unread).map(|it| it.cause);
 
         let deletions = Vec::from_iter(events.iter().filter(|it| it.origin == Origin::Deletion));
-        access.deleted = deletions.iter().map(|it| it.key.clone()).filter(is_access).collect();
+        access.deleted = deletions.iter().map(|it| it.key.clone()).collect();
         let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for event in events.iter().filter(|it| is_access(&it.key) && it.release.is_none()) {
             by_key.entry(&event.key).or_default().push(event);

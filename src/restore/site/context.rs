@@ -301,8 +301,7 @@ impl RestoreContext {
         }
         index.access = access;
         index.not_proved = reader.not_proved();
-        // A drill before the purge must not count that purge.
-        index.was_held &= !matches!(job.scope, JobScope::Drill { .. });
+        index.was_purged = !drill && (self.names_request || self.include_purged);
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);
